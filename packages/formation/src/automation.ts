@@ -6,6 +6,7 @@ import { AddressBook } from './address-book.ts';
 import { JoinServer } from './join-server.ts';
 import { MembershipExecutor } from './membership-executor.ts';
 import { PeerLocator } from './peer-locator.ts';
+import { isFleet } from './start-settings.ts';
 
 export class Automation implements MembershipAutomation {
   readonly parts: MemberParts;
@@ -22,6 +23,10 @@ export class Automation implements MembershipAutomation {
     this.addresses = new AddressBook(parts);
     this.locator = new PeerLocator({ ...parts, addresses: this.addresses }, parts.identity, this.absences);
     this.#joins = new JoinServer({ ...parts, absences: this.absences, executor: this.executor });
+  }
+
+  get runsInFleet(): boolean {
+    return isFleet(this.parts.config);
   }
 
   start(): void {

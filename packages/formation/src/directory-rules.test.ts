@@ -1,5 +1,5 @@
 import { BootstrapPeer, BootstrapState, Member, PeerMember } from '@quorate/proto';
-import { kvdSettingNames, memberDefaults } from '@quorate/server';
+import { kvdSettingNames, memberDefaults, servedMarker } from '@quorate/server';
 import { describe, expect, test } from 'vitest';
 import {
   decideStart,
@@ -72,11 +72,14 @@ describe('a standalone store that joins a fleet', () => {
 describe('a recovery or a restore', () => {
   const recovered = { ...soleVoter, epoch: 5, removedIds: [2n, 3n] };
   const pending = { ...recovered, isRecoveryPending: true };
+  const second = { ...pending, removedIds: [2n, 3n, servedMarker(3)] };
   const old = running({ ...voter, memberId: 2n, incarnation: 12n, leader: 3n, epoch: 1 });
   const learners = old.members.map((one) => ({ ...one, isLearner: one.id === 2n }));
 
   test.each<[string, Lineage, Partial<FoundReplica>, RegExp]>([
     ['yields to an old quorum while it is pending', pending, {}, /Abandon a recovery/],
+    ['starts next to one that an earlier recovery has superseded', second, {}, /^start$/],
+    ['yields to the quorum of that earlier recovery', second, { epoch: 3 }, /Abandon a recovery/],
     ['starts next to one once it has served', recovered, {}, /^start$/],
     ['starts next to an old voter without a leader', pending, { leader: 0n }, /^start$/],
     ['starts next to an old learner, which never forgets its leader', pending, { members: learners }, /^start$/],
@@ -90,10 +93,11 @@ describe('a recovery or a restore', () => {
   test.each<[string, Partial<FoundReplica>, RegExp]>([
     ['stops the voters of its backup', {}, /superseded by its restored backup/],
     ['does not stop them from an address that is not listed', { isListed: false }, /^start$/],
+    ['does not stop them while kvd serves it', { runsInFleet: false }, /^start$/],
     ['does not stop those of another cluster', { removedIds: [9n] }, /^start$/],
     ['does not stop them after their own, later recovery', { epoch: 2 }, /^start$/],
   ])('%s', (_name, other, expected) => {
-    const restored = running({ epoch: 5, removedIds: [2n, 3n], ...other });
+    const restored = running({ epoch: 5, removedIds: [2n, 3n], runsInFleet: true, ...other });
     expect(decide({ ...voter, epoch: 3 }, fleet(), { running: [restored] })).toMatch(expected);
   });
 });

@@ -25,6 +25,7 @@ import {
   knownMembersOf,
   type Lineage,
   standingOf,
+  wasSupersededBefore,
 } from './lineage.ts';
 import type { FoundMember, FoundReplica, SearchResult } from './peer-search.ts';
 import {
@@ -170,7 +171,8 @@ function checkRecoveries(
 ): StartDecision | undefined {
   if (!isFleet(settings)) return undefined;
   const listed = running.filter(({ isListed }) => isListed);
-  const restored = listed.find((member) => isRestoreOf(member, own));
+  // A backup that kvd serves, for example to inspect it, is not meant to replace the fleet.
+  const restored = listed.find((member) => member.runsInFleet === true && isRestoreOf(member, own));
   if (restored !== undefined) {
     return reject(
       `the cluster in the data directory was superseded by its restored backup, which runs at ${restored.url}. Nothing was ` +
@@ -180,7 +182,8 @@ function checkRecoveries(
   // A pending recovery has no other member, so any other leader is that of another history.
   const serving = listed.find((one) => {
     const isLater = isEarlierEpoch(own.epoch ?? unknownEpoch, one.epoch ?? unknownEpoch);
-    return !isForeign(own, one) && !isLater && hasQuorum(one) && one.leader !== own.memberId;
+    const isPredecessor = !isForeign(own, one) && !isLater && !wasSupersededBefore(own, one);
+    return isPredecessor && hasQuorum(one) && one.leader !== own.memberId;
   });
   if (own.isRecoveryPending !== true || serving === undefined) return undefined;
   const reason =

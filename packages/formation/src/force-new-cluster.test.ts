@@ -11,7 +11,8 @@ test.each([
 ])('starts term $forced, above that of the member and of its log', async ({ own, snapshot, entryTerms, forced }) => {
   const { entries, hardState } = await forceNewCluster({
     memberId: 1n,
-    epoch: 1,
+    epoch: 2,
+    previousEpoch: 1,
     logger: silentLogger,
     random: new SeededRandom(1),
     wal: { append: () => {}, sync: () => Promise.resolve() } as unknown as OpenLog['wal'],

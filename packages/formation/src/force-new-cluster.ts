@@ -14,17 +14,21 @@ import {
   epochEntry,
   epochMarker,
   epochOf,
+  firstEpoch,
   type MemberConfig,
   type MemberData,
   type OpenLog,
   pendingEpochEntry,
   type Runtime,
+  servedMarker,
 } from '@quorate/server';
 
 export interface ForceNewClusterOptions extends OpenLog {
   readonly memberId: MemberId;
   /** The epoch to start. */
   readonly epoch: number;
+  /** The epoch of the data so far. */
+  readonly previousEpoch: number;
   readonly logger: Logger;
   readonly random: Random;
 }
@@ -45,10 +49,10 @@ export async function forceNewCluster(
     removes: others.map(formatId).join(' '),
     last: lastIndex,
   });
-  const nodeId = epochMarker(options.epoch);
-  const newEpoch = [ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, ConfChangeType.CONF_CHANGE_REMOVE_NODE].map((type) =>
-    ConfChange.create({ type, nodeId }),
-  );
+  const hasServed = options.previousEpoch > firstEpoch && pendingEpochEntry(entries) === undefined;
+  const markers = [...(hasServed ? [servedMarker(options.previousEpoch)] : []), epochMarker(options.epoch)];
+  const types = [ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, ConfChangeType.CONF_CHANGE_REMOVE_NODE];
+  const newEpoch = markers.flatMap((nodeId) => types.map((type) => ConfChange.create({ type, nodeId })));
   // The entries are a run of their own, because the last leader may have appended others in their place.
   // A rebuild by 0.12.0 can leave the member's term below that of its log.
   const term = Math.max(hardState.term, (entries.at(-1) ?? logStart).term) + 1;

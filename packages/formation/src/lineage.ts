@@ -14,6 +14,7 @@ import {
   type PeerIdentity,
   type PeerInfo,
   positionAt,
+  servedEpochOf,
   unknownEpoch,
 } from '@quorate/server';
 
@@ -158,6 +159,11 @@ export function isRestoreOf(other: Lineage, own: Lineage): boolean {
   if (!isForeign(own, other) || !isEarlierEpoch(own.epoch ?? unknownEpoch, other.epoch ?? unknownEpoch)) return false;
   const known = [...own.members.map(({ id }) => id), ...(own.removedIds ?? [])];
   return known.some((id) => id !== standaloneMemberId && hasRemoved(other, id));
+}
+
+/** Whether `other` was superseded even before the latest recovery of `own`, by one that has served. */
+export function wasSupersededBefore(own: Lineage, other: Lineage): boolean {
+  return !isForeign(own, other) && isEarlierEpoch(other.epoch ?? unknownEpoch, servedEpochOf(own.removedIds));
 }
 
 /** Whether the member is the only voter, and so needs no other member to serve. */

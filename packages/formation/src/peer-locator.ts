@@ -19,6 +19,7 @@ import {
   type Lineage,
   type Standing,
   standingOf,
+  wasSupersededBefore,
 } from './lineage.ts';
 import { type FoundReplica, PeerSearch } from './peer-search.ts';
 import { isMovedReplica, isUnexpectedlyAlone } from './start-settings.ts';
@@ -43,7 +44,7 @@ const supersededAdvice =
   'and keep its data directory. If this is a copy, remove the addresses of the original from its settings';
 
 const unlocatedAdvice =
-  'add a running replica to cluster.join. The addresses in the data directory are not used at a new address, because the directory may be a copy';
+  'start the other replicas, or add a running replica to cluster.join. The addresses in the data directory are not used at a new address, because the directory may be a copy';
 
 export class PeerLocator {
   /** The URL at which the last search found a second cluster, if it did. */
@@ -121,6 +122,8 @@ export class PeerLocator {
     const lineage = this.#lineage();
     checkRunningMember(lineage, running, this.#options);
     if (live.stopping) return [];
+    // Such voters yield only to a recovery that shows its epoch, and would otherwise serve until its first write.
+    if (running.some((member) => member.isListed && wasSupersededBefore(lineage, member))) live.confirmRecovery();
     const standings = running.map((member) => standingOf(lineage, member));
     const those = (wanted: Standing): FoundReplica[] => running.filter((_, i) => standings[i] === wanted);
     // A sole voter can find a successor that is only ahead by entries that it has not applied yet.
@@ -166,7 +169,7 @@ export class PeerLocator {
     const isAlone = found.length === 0 && !addresses.isTrusted && consensus.leadership.leader === noMember;
     const problem = {
       level: 'error',
-      message: 'this replica has a new address, and cluster.join leads to no other member',
+      message: 'this replica has a new address, and cluster.join leads to no other running member',
       facts: { advice: unlocatedAdvice },
     } as const;
     const isOverdue = runtime.clock.nowMs() - this.#startedAtMs >= unlocatedGraceMs;

@@ -100,11 +100,13 @@ function guardOf(runtime: Runtime): DirectoryGuard {
     forceNewCluster: async (log, stored) => {
       const { identity } = stored;
       const seat = await readSeatFile(disk, identity);
-      const epoch = nextEpoch(Math.max(latestLineage(stored).epoch, seat?.epoch ?? unknownEpoch), clock.wallMs());
+      const previousEpoch = latestLineage(stored).epoch;
+      const epoch = nextEpoch(Math.max(previousEpoch, seat?.epoch ?? unknownEpoch), clock.wallMs());
       const forced = await forceNewCluster({
         ...log,
         memberId: identity.memberId,
         epoch,
+        previousEpoch,
         logger,
         random: runtime.random,
       });

@@ -43,6 +43,8 @@ export {
   isEarlierEpoch,
   nextEpoch,
   pendingEpochEntry,
+  servedEpochOf,
+  servedMarker,
   unknownEpoch,
 } from './membership/epoch.ts';
 export type { FeatureGate } from './membership/feature-gate.ts';

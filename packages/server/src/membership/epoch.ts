@@ -11,15 +11,20 @@ export const unknownEpoch = 0;
 /** The epoch of a cluster that has never been forced. */
 export const firstEpoch = 1;
 
-/** An ordinary ID has this tag by chance with probability 2^-24. */
+/** An ordinary ID has a given tag by chance with probability 2^-24. */
 const tagBits = 24n;
-const tag = 0x726563n;
+const startedTag = 0x726563n;
+const servedTag = 0x737276n;
 /** At this resolution, the remaining 40 bits last until the year 2318. */
 const resolutionMs = 10;
 
 export function epochOf(removedIds: readonly MemberId[]): number {
-  const tagged = removedIds.filter((id) => id === epochMarker(Number(id >> tagBits)));
-  return Math.max(firstEpoch, ...tagged.map((id) => Number(id >> tagBits)));
+  return highestEpoch(removedIds, epochMarker);
+}
+
+/** Returns the epoch that a pending recovery would replace: the latest one that had served when it was forced. */
+export function servedEpochOf(removedIds: readonly MemberId[] = []): number {
+  return highestEpoch(removedIds, servedMarker);
 }
 
 /** Returns the epoch of a recovery. The clock orders two recoveries that know nothing of each other. */
@@ -29,7 +34,12 @@ export function nextEpoch(previous: number, wallMs: number): number {
 
 /** Returns the member ID whose removal starts `epoch`. */
 export function epochMarker(epoch: number): MemberId {
-  return (BigInt(epoch) << tagBits) | tag;
+  return (BigInt(epoch) << tagBits) | startedTag;
+}
+
+/** Returns the member ID whose removal records that `epoch` has served. */
+export function servedMarker(epoch: number): MemberId {
+  return (BigInt(epoch) << tagBits) | servedTag;
 }
 
 /** Returns the entry that removes the marker of `epoch`. It has no effect if that was removed before. */
@@ -47,6 +57,11 @@ export function pendingEpochEntry(entries: readonly Entry[]): Entry | undefined 
 /** Whether `epoch` is known to precede `other`. */
 export function isEarlierEpoch(epoch: number, other: number): boolean {
   return epoch !== unknownEpoch && epoch < other;
+}
+
+function highestEpoch(removedIds: readonly MemberId[], markerOf: (epoch: number) => MemberId): number {
+  const markers = removedIds.filter((id) => id === markerOf(Number(id >> tagBits)));
+  return Math.max(firstEpoch, ...markers.map((id) => Number(id >> tagBits)));
 }
 
 function isEpochEntry({ type, data }: Entry): boolean {

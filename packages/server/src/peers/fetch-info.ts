@@ -33,7 +33,7 @@ export async function probe(url: string, options: FetchOptions): Promise<Discove
     if (forming?.own !== undefined) return { at: 'forming', state: forming };
     if (starting !== undefined) return { at: 'starting', member: starting };
     if (hello === undefined) throw new Error(`${url} did not report a cluster`);
-    const { history, advertisedUrls } = response;
+    const { history, advertisedUrls, runsInFleet } = response;
     const neededVersion = neededProgram || firstVersion;
     const ids = { clusterId: hello.clusterId, memberId: hello.from, incarnation: hello.incarnation };
     return {
@@ -48,6 +48,7 @@ export async function probe(url: string, options: FetchOptions): Promise<Discove
         removedIds,
         history,
         advertisedUrls,
+        runsInFleet,
       },
     };
   } finally {

@@ -285,6 +285,7 @@ test('a started member returns cluster information to a peer without an identity
     removedIds: [],
     epoch: 0,
     advertisedUrls: [],
+    runsInFleet: false,
   });
 });
 

@@ -319,6 +319,7 @@ export class PeerServer {
         unixMs: Math.round(this.#clock.wallMs()),
         storeInUseBytes,
         advertisedUrls: [...(more.advertisedUrls ?? [])],
+        runsInFleet: more.runsInFleet ?? false,
         // Members poll each other often, and these grow with every handover and election.
         ...((hello?.from ?? 0n) === 0n && { removedIds: [...(more.removedIds ?? [])], history: more.history }),
       }),

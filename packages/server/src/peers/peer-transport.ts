@@ -54,6 +54,8 @@ export interface PeerInfo {
   readonly history?: LogHistory | undefined;
   /** The peer URLs in the member's settings. Absent or empty if they are unknown. */
   readonly advertisedUrls?: readonly string[];
+  /** Whether the member runs in a replica of a fleet, if known. */
+  readonly runsInFleet?: boolean;
 }
 
 /** A peer's view of its cluster, with its identity. */

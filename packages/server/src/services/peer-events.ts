@@ -41,7 +41,7 @@ export interface PeerEventsOptions {
   readonly admission: PeerAdmission;
   readonly leaseKeeper: Pick<LeaseKeeper, 'query'>;
   readonly cluster: Pick<ClusterServer, 'promoteHere'>;
-  readonly automation: Pick<MembershipAutomation, 'join' | 'usableUrls'>;
+  readonly automation: Pick<MembershipAutomation, 'join' | 'usableUrls' | 'runsInFleet'>;
 }
 
 export class PeerEvents implements PeerHandler {
@@ -106,6 +106,7 @@ export class PeerEvents implements PeerHandler {
     return {
       members: shown?.records().map((one) => ({ ...one, peerUrls: automation.usableUrls(one.peerUrls) })) ?? [],
       advertisedUrls: this.#advertisedUrls(),
+      runsInFleet: automation.runsInFleet,
       leader: consensus.leadership.leader,
       appliedIndex: live.appliedIndex,
       neededVersion: known?.neededVersion ?? firstVersion,

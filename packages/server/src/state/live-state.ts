@@ -121,6 +121,11 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
     return this.#pendingRecoveryIndex !== undefined;
   }
 
+  /** Ends a pending recovery. Unless the log shows why, it is pending again after the next startup. */
+  confirmRecovery(): void {
+    this.#pendingRecoveryIndex = undefined;
+  }
+
   get appliedIndex(): number {
     return this.#current?.applyLoop.appliedIndex ?? 0;
   }
@@ -213,8 +218,7 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   }
 
   #endPendingRecovery(entries: readonly Entry[], after: number): void {
-    if (entries.some((entry) => entry.index > after && endsPendingRecovery(entry)))
-      this.#pendingRecoveryIndex = undefined;
+    if (entries.some((entry) => entry.index > after && endsPendingRecovery(entry))) this.confirmRecovery();
   }
 
   /** Applies one term at a time, because each term boundary reveals which proposals were lost. */

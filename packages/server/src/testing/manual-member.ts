@@ -112,7 +112,12 @@ async function startMember(config: MemberConfig, runtime: Runtime): Promise<Memb
   const data =
     (await recoverData(config, runtime, guard)) ?? (await createData(config, runtime, initialMember(config, runtime)));
   const member = await Member.create(config, runtime, data);
-  await member.start(data, { start: () => {}, usableUrls: (listed) => [...listed], join: unavailable });
+  await member.start(data, {
+    runsInFleet: false,
+    start: () => {},
+    usableUrls: (listed) => [...listed],
+    join: unavailable,
+  });
   return member;
 }
 

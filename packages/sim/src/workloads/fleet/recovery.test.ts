@@ -203,6 +203,43 @@ test.for(['at startup', 'while it runs'])('an abandoned recovery yields to a ser
   }),
 );
 
+test('a second recovery supersedes the voters that the first one has replaced, even before its first write', () =>
+  simulate(9, async (s) => {
+    const [first, ...lost] = await s.bootstrap();
+    await s.stop(...lost);
+    await s.choose(first);
+    await s.force(first);
+    const recovered = [s.start(first.spec), s.start(), s.start()];
+    await s.put(recovered[0]!, 'paid');
+    for (const replica of recovered) await s.stored(replica);
+    await s.stop(...recovered);
+    const { spec } = recovered[2]!;
+    for (let i = 0; i < 2; i++) await s.force(recovered[2]!);
+
+    const returned = lost.map((voter) => s.start(voter.spec));
+    await s.fleet.ready(returned);
+    const survivor = s.start(spec);
+    await s.sleep(30_000);
+    for (const replica of [survivor, ...returned]) expect((await s.stored(replica))[0]).toBe('paid');
+  }));
+
+test('a second recovery yields to the quorum of the first one, however often it is forced', () =>
+  simulate(10, async (s) => {
+    const [first, ...lost] = await s.bootstrap();
+    await s.stop(...lost);
+    await s.choose(first);
+    await s.force(first);
+    const recovered = [s.start(first.spec), s.start(), s.start()];
+    for (const replica of recovered) await s.stored(replica);
+    await s.choose(recovered[2]!);
+    for (let i = 0; i < 2; i++) await s.force(recovered[2]!);
+    await s.put(recovered[0]!, 'paid');
+
+    const abandoned = s.start(recovered[2]!.spec);
+    await s.fleet.waitFor(() => (abandoned.exitError === undefined ? 'the survivor to refuse to start' : undefined));
+    expect(abandoned.exitError).toContain(abandonText);
+  }));
+
 test.for([1, 3])('a fleet whose join names one seed heals after %i of its voters have moved', (count) =>
   simulate(8, async (s) => {
     const voters = await s.bootstrap();
