@@ -22,6 +22,7 @@ export {
 export { type EntryEffects, effectsOf, localReaderOf } from './entry-effects.ts';
 export { type Feature, firstVersion, isAtLeast, type Release, release, versionFor } from './features.ts';
 export {
+  areForked,
   type Containment,
   conflictsWith,
   currentRuns,

@@ -87,6 +87,11 @@ export function conflictsWith(own: LogHistory, other: LogHistory): boolean {
   return own.runs.some((run) => hasRivalRun(other, run));
 }
 
+/** Whether two logs are known to have different committed entries. */
+export function areForked(one: LogHistory | undefined, other: LogHistory | undefined): boolean {
+  return one !== undefined && other !== undefined && (conflictsWith(one, other) || conflictsWith(other, one));
+}
+
 /** Whether `history` has another run in the term of `position`. */
 function hasRivalRun({ runs }: LogHistory, { term, runId }: LogPosition): boolean {
   const other = runs.find((run) => run.term === term)?.runId ?? unknownRunId;

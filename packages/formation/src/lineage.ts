@@ -6,14 +6,13 @@
 import { formatId, noMember } from '@quorate/base';
 import { PeerMember } from '@quorate/proto';
 import {
+  areForked,
   computeMemberId,
   firstEpoch,
-  historyContains,
   isEarlierEpoch,
   memberDefaults,
   type PeerIdentity,
   type PeerInfo,
-  positionAt,
   servedEpochOf,
   unknownEpoch,
 } from '@quorate/server';
@@ -73,7 +72,7 @@ export function standingOf(own: Lineage, other: Lineage): Standing {
   if (hasRemoved(other, own.memberId)) {
     if (isBehind) return 'foreign';
     // Without a fork, this member's vote may be needed until a quorum knows of the removal.
-    return isSoleVoter(own) || haveForked(own, other) ? 'successor' : 'peer';
+    return isSoleVoter(own) || areForked(own.history, other.history) ? 'successor' : 'peer';
   }
   if (hasRemoved(own, other.memberId)) return 'outdated';
   // A member that reports no epoch may belong to the cluster that this one was forced out of.
@@ -81,15 +80,6 @@ export function standingOf(own: Lineage, other: Lineage): Standing {
   const hasOtherVoter = other.members.some(({ id, isLearner }) => !isLearner && id !== own.memberId);
   // Promoting that voter would have needed this one's vote.
   return isComparable && isSoleVoter(own) && hasOtherVoter ? 'successor' : 'peer';
-}
-
-/** Whether two members are known to have applied different entries. */
-export function haveForked({ history: one }: Lineage, { history: other }: Lineage): boolean {
-  if (one === undefined || other === undefined) return false;
-  return [one, other].some((history) => {
-    const last = positionAt(history, history.lastIndex);
-    return last !== undefined && historyContains(history === one ? other : one, last) === 'no';
-  });
 }
 
 /**

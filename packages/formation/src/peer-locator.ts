@@ -5,7 +5,7 @@
 
 import { type Backoff, backoffDelayMs, noMember, Problems } from '@quorate/base';
 import { BootstrapPeer } from '@quorate/proto';
-import { isEarlierEpoch, type PeerIdentity, twoClustersAdvice, unknownEpoch } from '@quorate/server';
+import { areForked, isEarlierEpoch, type PeerIdentity, twoClustersAdvice, unknownEpoch } from '@quorate/server';
 import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
 import { type AddressBook, trustedMembersOf } from './address-book.ts';
 import { checkRunningMember } from './directory-check.ts';
@@ -14,7 +14,6 @@ import {
   canServe,
   describeMember,
   foreignMemberMessage,
-  haveForked,
   isSoleVoter,
   type Lineage,
   type Standing,
@@ -128,7 +127,7 @@ export class PeerLocator {
     const those = (wanted: Standing): FoundReplica[] => running.filter((_, i) => standings[i] === wanted);
     // A sole voter can find a successor that is only ahead by entries that it has not applied yet.
     const recovered = those('successor').filter(({ epoch = unknownEpoch }) => isEarlierEpoch(this.epoch, epoch));
-    const forked = those('peer').filter((member) => canServe(member) && haveForked(lineage, member));
+    const forked = those('peer').filter((member) => canServe(member) && areForked(lineage.history, member.history));
     const foreign = [...those('foreign'), ...recovered, ...forked];
     const superseded = those('outdated').filter(({ epoch = unknownEpoch }) => isEarlierEpoch(epoch, this.epoch));
     this.#reportForeign(foreign);

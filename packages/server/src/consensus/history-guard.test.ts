@@ -82,7 +82,7 @@ test('a leader sends its history until the member responds, and again on request
   };
   expect([sendsHistory(), sendsHistory()]).toEqual([true, true]);
   admits({ type: MSG_APP_RESP, index: 10 });
-  expect([sendsHistory(), guard.isFollowedBy(2n), guard.isFollowedBy(3n)]).toEqual([false, true, false]);
+  expect(sendsHistory()).toBe(false);
 
   expect([admits({ type: MSG_HISTORY_REQ }), admits({ type: MSG_HISTORY_REQ })]).toEqual([false, false]);
   expect([sendsHistory(), rawNode.beat.mock.calls.length]).toEqual([true, 1]);

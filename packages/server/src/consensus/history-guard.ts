@@ -132,11 +132,6 @@ export class HistoryGuard {
     return type !== MessageType.MSG_HISTORY_REQ && type !== MessageType.MSG_DIVERGED;
   }
 
-  /** Whether `member` has responded to this member's latest run, and so has no history that conflicts with it. */
-  isFollowedBy(member: MemberId): boolean {
-    return this.#ownRun?.informed.has(member) === true;
-  }
-
   /** Forgets what is known about `peer`, which may have restarted with other data. */
   connected(peer: MemberId): void {
     this.#ownRun?.informed.delete(peer);

@@ -1,7 +1,7 @@
 import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import type { HashResult } from '@quorate/mvcc';
-import { AlarmType, type InternalRaftRequest, KvError, PeerHashResponse } from '@quorate/proto';
+import { AlarmType, type InternalRaftRequest, KvError, type LogHistory, PeerHashResponse } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { StartError } from '../common/start-error.ts';
 import { memberDefaults } from '../config.ts';
@@ -10,10 +10,15 @@ import { CompactionHashes } from '../state/compaction-hashes.ts';
 import { CorruptionMonitor, type CorruptionMonitorOptions } from './corruption-monitor.ts';
 
 const hashOf = (hash: number, hashRevision = 50): HashResult => ({ hash, compactRevision: 10, hashRevision });
+const historyOfRun = (runId: number): LogHistory => ({
+  runs: [{ index: 1, term: 2, runId }],
+  lastIndex: 9,
+  commitIndex: 9,
+});
 type Responses = Readonly<Record<string, PeerHashResponse | Error>>;
 
 /** Sets up member 1 of 3, the leader by default. Peers respond with the configured hashes. */
-function world(responses: Responses, more: { leads?: boolean; confirms?: boolean; diverged?: bigint } = {}) {
+function world(responses: Responses, more: { readonly leads?: boolean; readonly confirms?: boolean } = {}) {
   const clock = new ManualClock();
   const alarms: string[] = [];
   const asked: HashQuery[] = [];
@@ -21,7 +26,6 @@ function world(responses: Responses, more: { leads?: boolean; confirms?: boolean
   const options = {
     config: { ...memberDefaults, name: 'm1', corruptCheckMs: 1_000, compactHashCheck: true, compactHashCheckMs: 1_000 },
     memberId: 1n,
-    consensus: { historyGuard: { isFollowedBy: (member: bigint) => member !== more.diverged } },
     leadership: { isLeader: more.leads ?? true },
     reads: {
       confirm: (done: (error?: KvError) => void) => done(more.confirms === false ? new KvError('timeout') : undefined),
@@ -45,6 +49,7 @@ function world(responses: Responses, more: { leads?: boolean; confirms?: boolean
     },
     live: {
       isServing: true,
+      appliedHistory: historyOfRun(22),
       state: {
         store: { hashKv: (revision: number) => Promise.resolve(hashOf(7, revision === 0 ? 50 : revision)) },
         members: { list: () => [{ id: 1n }, { id: 2n }, { id: 3n }] },
@@ -85,11 +90,19 @@ test('does not flag a member that is unreachable, lagging or has compacted the r
   expect(alarms).toEqual([]);
 });
 
-test('raises no alarm for a member that has not followed this leader', async () => {
-  const { monitor, alarms } = world({ 2: alike, 3: other }, { diverged: 3n });
-  await monitor.checkNow();
-  await monitor.checkCompactions();
-  expect(alarms).toEqual([]);
+test.each([
+  { runId: 22, isCompared: true },
+  { runId: 33, isCompared: false },
+])('every check compares only a member with the same history: %j', async ({ runId, isCompared }) => {
+  const responses = { 2: alike, 3: said(9, { history: historyOfRun(runId) }) };
+  for (const check of ['checkNow', 'checkCompactions', 'checkBeforeServing'] as const) {
+    const { monitor, alarms } = world(responses);
+    const hasFailed = await monitor[check]().then(
+      () => false,
+      () => true,
+    );
+    expect(hasFailed || alarms.length > 0, check).toBe(isCompared);
+  }
 });
 
 test('raises no alarm unless leadership is confirmed', async () => {

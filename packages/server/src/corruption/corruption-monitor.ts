@@ -6,12 +6,12 @@
  * in its own store is handled by corruption-marker.ts instead.
  */
 
+import { areForked } from '@quorate/apply';
 import { formatId, type MemberId, type Timer } from '@quorate/base';
 import type { HashResult } from '@quorate/mvcc';
 import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
-import type { HistoryGuard } from '../consensus/history-guard.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
 import type { FeatureGate } from '../membership/feature-gate.ts';
@@ -27,7 +27,6 @@ export interface CorruptionMonitorOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
   readonly memberId: MemberId;
-  readonly consensus: { readonly historyGuard: Pick<HistoryGuard, 'isFollowedBy'> };
   readonly leadership: Leadership;
   readonly reads: ReadIndex;
   readonly live: LiveState;
@@ -84,7 +83,7 @@ export class CorruptionMonitor {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
     const before = await state.store.hashKv(0);
-    const peers = await this.#fetchFollowerHashes({ revision: before.hashRevision, ofCompaction: false });
+    const peers = await this.#fetchHashes({ revision: before.hashRevision, ofCompaction: false }, hashTimeoutMs);
     await this.#confirmLead();
     const after = await this.#options.live.state.store.hashKv(0);
     const wrong = findCorruptMember({ member: memberId, before, after }, peers);
@@ -97,7 +96,7 @@ export class CorruptionMonitor {
     for (const revision of hashes?.revisions() ?? []) {
       const hash = hashes?.get(revision);
       if (hash === undefined || revision <= this.#agreedRevision) continue;
-      const peers = await this.#fetchFollowerHashes({ revision, ofCompaction: true });
+      const peers = await this.#fetchHashes({ revision, ofCompaction: true }, hashTimeoutMs);
       const { agreed, wrong } = compareCompactionHashes({ member: this.#options.memberId, hash }, peers);
       for (const member of wrong) await this.#alarm(member, hash);
       if (agreed) this.#agreedRevision = revision;
@@ -124,13 +123,6 @@ export class CorruptionMonitor {
     this.#timers.set(name, timer);
   }
 
-  /** Ignores a member that has not followed this leader. It may have diverged, and then stops without an alarm. */
-  async #fetchFollowerHashes(request: HashQuery): Promise<PeerHash[]> {
-    const { historyGuard } = this.#options.consensus;
-    const peers = await this.#fetchHashes(request, hashTimeoutMs);
-    return peers.map(({ member, found }) => ({ member, found: historyGuard.isFollowedBy(member) ? found : undefined }));
-  }
-
   #fetchHashes(request: HashQuery, timeoutMs: number): Promise<PeerHash[]> {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
@@ -141,8 +133,10 @@ export class CorruptionMonitor {
   async #fetchHash(member: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHash> {
     const { peers, logger } = this.#options.runtime;
     try {
-      const { error, ...found } = await peers.fetchHash(member, request, timeoutMs);
+      const { error, history, ...found } = await peers.fetchHash(member, request, timeoutMs);
       if (error !== '') throw new Error(error);
+      // Neither store is corrupt, and the member whose history the leader lacks stops automatically.
+      if (areForked(this.#options.live.appliedHistory, history)) throw new Error('its log has another history');
       return { member, found };
     } catch (error) {
       logger.warn('failed to fetch the hash of a member', {

@@ -168,7 +168,7 @@ async function serveHash(live: LiveState, query: HashQuery): Promise<PeerHashRes
     const { store, compactionHashes } = live.state;
     const found = query.ofCompaction ? compactionHashes?.get(query.revision) : await store.hashKv(query.revision);
     if (found === undefined) return PeerHashResponse.create({ error: 'no hash was recorded for that compaction' });
-    return PeerHashResponse.create({ ...found, revision: store.currentRevision });
+    return PeerHashResponse.create({ ...found, revision: store.currentRevision, history: live.appliedHistory });
   } catch (error) {
     if (!(error instanceof KvError)) throw error;
     return PeerHashResponse.create({ error: error.message });
