@@ -2,6 +2,7 @@
 import { MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError, MemoryDisk, UnsupportedError } from '@quorate/base';
 import { walDirectory } from '@quorate/server';
+import { Wal } from '@quorate/wal';
 
 export class Volume {
   readonly disk: MemoryDisk = new MemoryDisk();
@@ -21,8 +22,8 @@ export class Volume {
     this.backends = backends;
   }
 
-  async hasLog(): Promise<boolean> {
-    return (await this.disk.list(walDirectory)).length > 0;
+  hasLog(): Promise<boolean> {
+    return Wal.exists({ disk: this.disk, directory: walDirectory });
   }
 
   /** Returns a crash-consistent copy, as a volume snapshot or a machine image is. A member may be running. */
