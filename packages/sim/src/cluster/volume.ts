@@ -1,6 +1,6 @@
 /** A simulated data directory, and what faults did to it. */
 import { MemoryBackendFactory } from '@quorate/backend';
-import { CorruptionError, MemoryDisk, UnsupportedError } from '@quorate/base';
+import { CorruptionError, MemoryDisk, silentLogger, UnsupportedError } from '@quorate/base';
 import { walDirectory } from '@quorate/server';
 import { Wal } from '@quorate/wal';
 
@@ -23,7 +23,7 @@ export class Volume {
   }
 
   hasLog(): Promise<boolean> {
-    return Wal.exists({ disk: this.disk, directory: walDirectory });
+    return Wal.exists({ disk: this.disk, directory: walDirectory, logger: silentLogger });
   }
 
   /** Returns a crash-consistent copy, as a volume snapshot or a machine image is. A member may be running. */
