@@ -6,6 +6,7 @@ import {
   decideToContinue,
   dependsOnNeighbors,
   type MemberDirectory,
+  mustConfirmRecovery,
   type Neighbors,
   noNeighbors,
 } from './directory-rules.ts';
@@ -88,6 +89,16 @@ describe('a recovery or a restore', () => {
     ['starts next to that fleet once it has served', recovered, { clusterId: 8n }, /^start$/],
   ])('%s', (_name, own, other, expected) => {
     expect(decide(own, fleet(), { running: [{ ...old, ...other }] })).toMatch(expected);
+  });
+
+  test('takes effect without a write only next to a listed quorum that an earlier recovery has superseded', () => {
+    const others = [{}, { leader: 0n }, { isListed: false }, { epoch: 3 }];
+    expect(others.map((other) => mustConfirmRecovery(second, [{ ...old, ...other }]))).toEqual([
+      true,
+      false,
+      false,
+      false,
+    ]);
   });
 
   test.each<[string, Partial<FoundReplica>, RegExp]>([

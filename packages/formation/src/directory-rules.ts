@@ -192,6 +192,14 @@ function checkRecoveries(
   return { at: 'reject', reason, yields: true };
 }
 
+/**
+ * Whether a pending recovery must show its epoch before its first write. Voters that an earlier recovery has superseded
+ * would otherwise serve until then.
+ */
+export function mustConfirmRecovery(own: Lineage, running: Neighbors['running']): boolean {
+  return running.some((one) => one.isListed && hasQuorum(one) && wasSupersededBefore(own, one));
+}
+
 /** Only a voter forgets a leader that has gone silent. */
 function hasQuorum({ leader, memberId, members }: FoundReplica): boolean {
   const isVoter = members.some(({ id, isLearner }) => id === memberId && !isLearner);

@@ -9,6 +9,7 @@ import { areForked, isEarlierEpoch, type PeerIdentity, twoClustersAdvice, unknow
 import type { AbsenceTracker, AbsenceTrackerOptions } from './absence-tracker.ts';
 import { type AddressBook, trustedMembersOf } from './address-book.ts';
 import { checkRunningMember } from './directory-check.ts';
+import { mustConfirmRecovery } from './directory-rules.ts';
 import { ownUrlsOf } from './discover.ts';
 import {
   canServe,
@@ -18,7 +19,6 @@ import {
   type Lineage,
   type Standing,
   standingOf,
-  wasSupersededBefore,
 } from './lineage.ts';
 import { type FoundReplica, PeerSearch } from './peer-search.ts';
 import { isMovedReplica, isUnexpectedlyAlone } from './start-settings.ts';
@@ -121,8 +121,7 @@ export class PeerLocator {
     const lineage = this.#lineage();
     checkRunningMember(lineage, running, this.#options);
     if (live.stopping) return [];
-    // Such voters yield only to a recovery that shows its epoch, and would otherwise serve until its first write.
-    if (running.some((member) => member.isListed && wasSupersededBefore(lineage, member))) live.confirmRecovery();
+    if (mustConfirmRecovery(lineage, running)) live.confirmRecovery();
     const standings = running.map((member) => standingOf(lineage, member));
     const those = (wanted: Standing): FoundReplica[] => running.filter((_, i) => standings[i] === wanted);
     // A sole voter can find a successor that is only ahead by entries that it has not applied yet.
