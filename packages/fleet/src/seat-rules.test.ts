@@ -43,6 +43,13 @@ test('never leaves a leaving voter as one of two', () => {
   expect(nextSeatStep({ ...view, members: [...members, member(4)] })).toMatchObject({ at: 'remove', id: 3n });
 });
 
+test('a new leader removes an absent voter only once it knows that no other is leaving', () => {
+  const members = [member(1), member(2, { report: undefined }), member(3, { absentMs: graceMs }), learner];
+  const view = { voters: 3, graceMs, leader: 1n, members, candidates: [] };
+  expect(nextSeatStep({ ...view, isNewLeader: true })).toBeUndefined();
+  expect(nextSeatStep(view)).toMatchObject({ at: 'remove', id: 3n });
+});
+
 test('a moved leader replaces all inherited URLs before it updates its own, and seats no spare until then', () => {
   const members = [member(1, { peerUrls: ['http://old:2380'] }), member(2), member(3, { absentMs: graceMs })];
   const view = { voters: 3, graceMs, leader: 1n, members, candidates: [replica(9)], hasInheritedUrls: true };

@@ -88,10 +88,10 @@ export function nextSeatStep(view: SeatView): SeatStep | undefined {
   if (isAbsentFor(learner, learnerGraceMs)) return removal(view, learner, 'it is unreachable');
   if (learner.log !== 'current' || learner.absentMs !== undefined || voters.length > target) return undefined;
   if (!hasVacancy && voters.some(({ absentMs }) => absentMs !== undefined)) return undefined;
-  const isAnyLeaving = voters.some((voter) => isLeaving(voter) && !expired.includes(voter));
-  if (voters.length === target && expired.length > 0 && !isAnyLeaving)
-    return removal(view, expired[0]!, 'its grace period expired');
-  return { at: 'promote', id: learner.id };
+  const present = voters.filter((voter) => !expired.includes(voter));
+  if (voters.length < target || expired.length === 0 || present.some(isLeaving))
+    return { at: 'promote', id: learner.id };
+  return awaitsReports(view, present) ? undefined : removal(view, expired[0]!, 'its grace period expired');
 }
 
 /** Returns the number of seats. While the option is being changed, the highest value applies. */
@@ -189,14 +189,19 @@ function surplusStep(view: SeatView, voters: readonly SeatHolder[]): SeatStep | 
 }
 
 /** Returns undefined if the remaining voters would have no healthy quorum, or it is too early. */
-function removal({ members, leader, isNewLeader }: SeatView, member: SeatHolder, reason: string): SeatStep | undefined {
+function removal(view: SeatView, member: SeatHolder, reason: string): SeatStep | undefined {
+  const { members, leader } = view;
   const remaining = members.filter((one) => one !== member && !one.isLearner);
   const healthy = remaining.filter(({ absentMs }) => absentMs === undefined);
   if (healthy.length <= remaining.length / 2) return undefined;
   if (member.id !== leader) return { at: 'remove', id: member.id, reason };
-  // A voter that has not reported may be leaving too, and would transfer the leadership back.
-  const mustWait = isNewLeader === true && healthy.some(({ report }) => report === undefined);
-  return mustWait ? undefined : { at: 'transfer' };
+  // Another leaving voter would transfer the leadership back.
+  return awaitsReports(view, healthy) ? undefined : { at: 'transfer' };
+}
+
+/** Whether one of `voters` may be leaving, and has not had the time to tell a new leader. */
+function awaitsReports({ isNewLeader }: SeatView, voters: readonly SeatHolder[]): boolean {
+  return isNewLeader === true && voters.some(({ report }) => report === undefined);
 }
 
 function isLeaving({ report }: SeatHolder): boolean {

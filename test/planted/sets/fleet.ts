@@ -39,7 +39,7 @@ export const bugs: readonly PlantedBug[] = [
     origin,
     fault: 'A leader that leaves never transfers leadership, so the cluster keeps one voter too many.',
     file: rules,
-    from: "mustWait ? undefined : { at: 'transfer' }",
+    from: "awaitsReports(view, healthy) ? undefined : { at: 'transfer' }",
     to: 'undefined',
   },
   {
