@@ -3,6 +3,7 @@
  * application. It is ready once `open()` has resolved, and runs the documented shutdown code on
  * SIGTERM. A replica that starts again at any address or on any volume is a new object.
  */
+import { readConsistentIndex } from '@quorate/apply';
 import { ClosedError } from '@quorate/client';
 import { type Member, StartError, storeName } from '@quorate/server';
 import type { ClusterOptions } from 'quorate/internal';
@@ -94,8 +95,11 @@ export class Replica extends AppHost {
     return this.isTerminating || this.apps.some(({ handle }) => !handle) ? undefined : this.apps[0]!.db;
   }
 
+  /** A crash while a member is created can leave an empty store, which its successor reuses. */
   async hasData(): Promise<boolean> {
-    return (await this.spec.volume.hasLog()) || (await this.sim.backends.exists(storeName));
+    const { volume } = this.spec;
+    const store = await volume.backends.durableCopy().open(storeName);
+    return (await volume.hasLog()) || readConsistentIndex(store).index > 0;
   }
 
   /** Kills the processes, and keeps them from starting until {@link resume}. */
