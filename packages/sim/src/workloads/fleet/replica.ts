@@ -165,7 +165,7 @@ export class Replica extends AppHost {
   failed(error: unknown): boolean {
     this.exitError = String(error);
     // A replica that cannot heal in time fails with the error that found the fork.
-    if (this.#hasBadData && this.exitError.includes('restored from an older copy')) return true;
+    if (this.#hasBadData && String(error).includes('restored from an older copy')) return true;
     return error instanceof StartError ? this.#mayGiveUp : this.spec.volume.explains(error);
   }
 
