@@ -100,9 +100,9 @@ export class LeaseKeeper {
   async query(request: LeaseQuery): Promise<PeerLeaseResponse> {
     const { config, runtime, consensus, state } = this.#options;
     const { clock } = runtime;
-    const timeoutMs = requestTimeoutMs(config);
     const startedMs = clock.nowMs();
-    while (clock.nowMs() - startedMs < timeoutMs) {
+    const deadlineMs = startedMs + requestTimeoutMs(config);
+    while (clock.nowMs() < deadlineMs) {
       await caughtUp(consensus.reads);
       const lessor = this.#primary();
       if (lessor === undefined) return PeerLeaseResponse.create({ notLeader: true });
@@ -115,7 +115,7 @@ export class LeaseKeeper {
       const renewal = lessor.renew(request.id);
       if (renewal.is === 'renewed') return describe(lessor, request);
       if (renewal.is === 'unknown') return PeerLeaseResponse.create();
-      if (renewal.is === 'expired') await this.#settled(lessor, request.id, startedMs + timeoutMs - clock.nowMs());
+      if (renewal.is === 'expired') await this.#settled(lessor, request.id, deadlineMs - clock.nowMs());
       else if (renewal.is === 'checkpointed') await this.#clearCheckpoint(request.id);
     }
     throw consensus.leadership.timeoutError(startedMs);
