@@ -12,7 +12,7 @@ import { type Observation, observe, type PublicFunction } from './options/scenar
 /** A valid value of each numeric option. */
 const numbers: Readonly<Record<string, number>> = {
   ...valued(1, 'limit pageKeys priority seed seeds clockSkewMs'),
-  ...valued(2, 'revision startRevision ifRevision attempts concurrency points keepDeadCount'),
+  ...valued(2, 'revision startRevision ifRevision attempts concurrency points keepDeadCount keepCompletedCount'),
   ...valued(2, 'minModRevision maxModRevision minCreateRevision maxCreateRevision'),
   ...valued(3, 'voters bootstrapExpect members'),
   ...valued(30, 'ttl duration heartbeatMs maxTxnOps'),
@@ -20,7 +20,7 @@ const numbers: Readonly<Record<string, number>> = {
   ...valued(20_000, 'keepaliveTimeMs keepaliveTimeoutMs validUntilMs keepResultMs longestFaultMs timeLimitMs'),
   ...valued(20_000, 'electionMs voterGraceMs snapshotCount snapshotCatchUpEntries watchProgressIntervalMs'),
   ...valued(20_000, 'backendBatchIntervalMs backendBatchLimit compactionBatchLimit compactionSleepMs'),
-  ...valued(20_000, 'heartbeatInterval heartbeatTimeout periodMs revisions versionsMax keepDeadMs'),
+  ...valued(20_000, 'heartbeatInterval heartbeatTimeout periodMs revisions versionsMax keepDeadMs keepCompletedMs'),
   ...valued(1e6, 'requestBytesMax responseBytesMax bufferBytesMax localBytesMax versionBytesMax'),
   ...valued(1e6, 'keptLogBytes quotaBackendBytes maxRequestBytes walSegmentBytes'),
   memoryBudgetBytes: 64e6,
@@ -37,9 +37,8 @@ const notNumbers = new Set(
   peerKeyFile peerTrustedCaFile peerCertAllowedCn join rejoinAfterDataLoss autoPromote initialAdvertisePeerUrls
   embedded faults setup run check address realm servesSubrealms servesBelow spareFor user certificateExpiresAt
   certificateEndsAt reportsReady onRole onDeadline failed from onMove onStoreError ifExists optionsFor onCompleted
-  onFailed onGap cron timeZone missed userOf base waitForTimedOutHandlers waitForQuorum defaultJobOptions zone`.split(
-    /\s+/,
-  ),
+  onFailed onGap cron timeZone missed userOf base waitForTimedOutHandlers waitForQuorum defaultJobOptions zone
+  includeCompleted`.split(/\s+/),
 );
 
 /** These reject an unset value, whose default would select localhost or drop a condition. */

@@ -22,6 +22,7 @@ import {
   within,
 } from '@quorate/client/internal';
 import { DuplicateJobError } from './queue/errors.ts';
+import { type CompletedJob, History, keepsCompleted } from './queue/history.ts';
 import type { ActiveJob, QueueOptions, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
 import { JobResults } from './queue/job-results.ts';
@@ -52,6 +53,7 @@ export {
   NoResultError,
   UnrecoverableError,
 } from './queue/errors.ts';
+export type { CompletedJob } from './queue/history.ts';
 export type { ActiveJob, Job, JobCompletion, JobFailure, JobHandler, QueueOptions, WorkOptions } from './queue/job.ts';
 export type { JobInfo } from './queue/job-admin.ts';
 export type { JobState } from './queue/keys.ts';
@@ -83,6 +85,17 @@ export interface AddAllOptions<Data> extends JobOptions, Limits {
   readonly optionsFor?: ((data: Data) => AddOptions) | undefined;
 }
 
+/** Options of {@link Queue.get}. */
+export interface GetOptions extends Limits {
+  /** If no job with the id is waiting, active or dead, returns the latest completed one that is kept. */
+  readonly includeCompleted: boolean;
+}
+
+/** What {@link Queue.list} yields for a state. */
+export type ListedJob<Data, State> = [State] extends [JobState]
+  ? JobInfo<Data>
+  : CompletedJob<Data> | (State extends JobState ? JobInfo<Data> : never);
+
 /** Options of {@link Queue.list}. `timeoutMs` limits each request. */
 export interface ListOptions extends Limits {
   /** The maximum number of jobs. Default: all. */
@@ -91,8 +104,13 @@ export interface ListOptions extends Limits {
 
 /** Options of {@link Queue.clear}. */
 export interface ClearOptions extends Limits {
-  /** Default: all states except `active`. */
+  /** Default: `ready`, `delayed` and `dead`. */
   readonly state?: JobState | undefined;
+}
+
+/** Options of {@link Queue.clear} that delete the completed jobs. */
+export interface ClearCompletedOptions extends Limits {
+  readonly state: 'completed';
 }
 
 /** A job that is added by running its operations in a transaction. */
@@ -119,13 +137,18 @@ export interface JobCounts {
   readonly delayed: number;
   readonly active: number;
   readonly dead: number;
+  /** Missing if the queue has no completed jobs, and this object has no option to keep them. */
+  readonly completed?: number;
 }
 
 const addNames: OptionTable<AddCallOptions> = { ...jobNames, ...limitNames, ifExists: ['skip', 'reject'] };
 const prepareNames: OptionTable<PrepareOptions> = { ...jobNames, ifExists: ['skip'] };
 const addAllNames: OptionTable<AddAllOptions<unknown>> = { ...jobNames, ...limitNames, optionsFor: true };
+const getNames: OptionTable<GetOptions> = { ...limitNames, includeCompleted: 'flag' };
 const listNames: OptionTable<ListOptions> = { ...limitNames, limit: 'number' };
-const clearNames: OptionTable<ClearOptions> = { ...limitNames, state: true };
+const clearNames: OptionTable<ClearOptions | ClearCompletedOptions> = { ...limitNames, state: true };
+/** Records can be large, so they are listed in small pages. */
+const recordPageSize = 50;
 /** Describes `add` to callers who may have passed a job name first. */
 const namelessAdd = 'add(data, options), which unlike BullMQ takes no job name,';
 const duplicateWarning =
@@ -153,6 +176,7 @@ export class Queue<Data = any> {
   readonly #options: QueueOptions;
   readonly #producer: Producer;
   readonly #admin: JobAdmin<Data>;
+  readonly #history: History<Data>;
   readonly #warnings = new Set<string>();
 
   /** Queues with the same name share their jobs, across all processes. */
@@ -164,8 +188,9 @@ export class Queue<Data = any> {
     this.#options = parseQueueOptions(options);
     this.#db = db;
     this.#keys = new QueueKeys(checkName('a queue', name));
-    this.#producer = new Producer(db, this.#keys);
+    this.#producer = new Producer(db, this.#keys, keepsCompleted(this.#options));
     this.#admin = new JobAdmin(db, this.#keys);
+    this.#history = new History(db, this.#keys);
   }
 
   /**
@@ -279,33 +304,53 @@ export class Queue<Data = any> {
     });
   }
 
-  /** Returns a waiting, active or dead job. Completed jobs are deleted. */
+  /** Also finds a job that is kept by `keepCompletedMs` or `keepCompletedCount`. */
+  get(id: string, options: GetOptions): Promise<JobInfo<Data> | CompletedJob<Data> | undefined>;
+  /** Returns a waiting, active or dead job. */
   get(id: string, limits?: Limits): Promise<JobInfo<Data> | undefined>;
-  async get(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<JobInfo<Data> | undefined> {
-    const own = callLimits('get(id, options)', limits, extra);
-    return this.#withLimits(own, (call) => this.#admin.get(toJobId(id), call));
+  async get(
+    id: string,
+    options: Partial<GetOptions> = {},
+    ...extra: unknown[]
+  ): Promise<JobInfo<Data> | CompletedJob<Data> | undefined> {
+    const own = callLimits('get(id, options)', options, extra, getNames);
+    return this.#withLimits(own, async (call) => {
+      const job = await this.#admin.get(toJobId(id), call);
+      return job ?? (own.includeCompleted ? this.#history.get(toJobId(id), call) : undefined);
+    });
   }
 
+  /** `completed` lists the jobs that are kept by `keepCompletedMs` or `keepCompletedCount`, newest first. */
+  list<State extends JobState | 'completed'>(
+    state: State,
+    options?: ListOptions,
+  ): AsyncGenerator<ListedJob<Data, State>, void, undefined>;
   /**
    * Lists the jobs in one state: ready jobs by priority and age, delayed jobs by due time. The list
    * is not a snapshot, so it may miss or repeat a job that changes state.
    */
   list(state: JobState, options?: ListOptions): AsyncGenerator<JobInfo<Data>, void, undefined>;
   list(
-    state: JobState,
+    state: JobState | 'completed',
     options: ListOptions = {},
     ...extra: unknown[]
-  ): AsyncGenerator<JobInfo<Data>, void, undefined> {
+  ): AsyncGenerator<JobInfo<Data> | CompletedJob<Data>, void, undefined> {
     return eagerGenerator(() => this.#list(state, callLimits('list(state, options)', options, extra, listNames)));
   }
 
-  async *#list(state: JobState, options: ListOptions): AsyncGenerator<JobInfo<Data>, void, undefined> {
+  async *#list(
+    state: JobState | 'completed',
+    options: ListOptions,
+  ): AsyncGenerator<JobInfo<Data> | CompletedJob<Data>, void, undefined> {
     const { limit = Number.POSITIVE_INFINITY, ...call } = options;
     checkState(state);
     if (!(Number.isInteger(limit) && limit > 0) && limit !== Number.POSITIVE_INFINITY)
       throw new RangeError(`limit must be an integer above 0, not ${inspect(limit)}`);
     let count = 0;
-    for await (const job of this.#admin.list(state, limit, call)) {
+    const pageSize = Math.min(limit, recordPageSize);
+    for await (const job of state === 'completed'
+      ? this.#history.list(pageSize, call)
+      : this.#admin.list(state, pageSize, call)) {
       yield job;
       if (++count === limit) return;
     }
@@ -363,19 +408,22 @@ export class Queue<Data = any> {
     return this.#withLimits(own, (call) => this.#admin.cancel(toJobId(id), call));
   }
 
+  /** Deletes the completed jobs that are kept, and returns their number. It works in a full store. */
+  clear(options: ClearOptions | ClearCompletedOptions): Promise<number>;
   /**
    * Deletes all waiting and dead jobs, or those in one state, and returns their number. It works in
    * a full store. Handlers of deleted active jobs keep running, but their `isOwner()` fails.
    */
   clear(options?: ClearOptions): Promise<number>;
-  async clear(given: ClearOptions = {}, ...extra: unknown[]): Promise<number> {
+  async clear(given: ClearOptions | ClearCompletedOptions = {}, ...extra: unknown[]): Promise<number> {
     const options = callLimits('clear(options)', given, extra, clearNames);
     // Delayed jobs go first, because workers may promote them.
     const states = options.state === undefined ? (['delayed', 'ready', 'dead'] as const) : [options.state];
     for (const state of states) checkState(state);
     return this.#withLimits(options, async (call) => {
       let removed = 0;
-      for (const state of states) removed += await this.#admin.clear(state, call);
+      for (const state of states)
+        removed += await (state === 'completed' ? this.#history.clear(call) : this.#admin.clear(state, call));
       return removed;
     });
   }
@@ -405,13 +453,18 @@ export class Queue<Data = any> {
   counts(limits?: Limits): Promise<JobCounts>;
   async counts(limits: Limits = {}, ...extra: unknown[]): Promise<JobCounts> {
     const own = callLimits('counts(options)', limits, extra);
-    const { job, ready, delayed, active, dead } = await countKeys(this.#db, this.#keys, own);
-    return { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead };
+    const { job, ready, delayed, active, dead, completed } = await countKeys(this.#db, this.#keys, own);
+    const counts = { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead };
+    return completed > 0 || keepsCompleted(this.#options) ? { ...counts, completed } : counts;
   }
 
   /** @internal */
   async readMetrics(limits: Limits): Promise<{ name: string; counts: JobCounts; waitMs: number }> {
-    const [counts, waitMs] = await Promise.all([this.counts(limits), longestWaitMs(this.#db, this.#keys, limits)]);
+    // Alerts may sum the jobs of all states, so those that have completed are left out.
+    const [{ completed: _, ...counts }, waitMs] = await Promise.all([
+      this.counts(limits),
+      longestWaitMs(this.#db, this.#keys, limits),
+    ]);
     return { name: this.#keys.name, counts, waitMs };
   }
 

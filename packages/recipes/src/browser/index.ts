@@ -2,7 +2,15 @@
 export { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '../queue/admin-txns.ts';
 export { activeCount, type JobState, jobStates, QueueKeys, queuesPrefix } from '../queue/keys.ts';
 export { findOldest, type OldestJob } from '../queue/oldest-job.ts';
-export { decodeJob, decodeProgress, type JobError, type JobErrorCause, type StoredJob } from '../queue/stored-job.ts';
+export {
+  decodeClaimedAtMs,
+  decodeJob,
+  decodeProgress,
+  type JobError,
+  type JobErrorCause,
+  type StoredCompletion,
+  type StoredJob,
+} from '../queue/stored-job.ts';
 export { decodeOutcome, lastOutcomeKey, type RunOutcome } from '../scheduler/last-outcome.ts';
 export { type LastRun, lastRunKey, scheduleQueuePrefix } from '../scheduler/last-run.ts';
 export { inUsePrefixes, processPrefix, type RetryOptions } from '../scheduler/processes.ts';

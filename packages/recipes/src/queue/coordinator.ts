@@ -1,6 +1,5 @@
 /** Follows the claims of all workers, and stores the offers that the planner makes to them. */
 import { type CallOptions, EventType, type ResponseHeader, type WatchEvent } from '@quorate/client';
-import { randomFraction } from '@quorate/client/internal';
 import { followRange } from './follow-range.ts';
 import type { WaitingJob } from './index-window.ts';
 import { OfferPlanner, type OwnSlots, type Peer, slotsOf } from './offer-planner.ts';
@@ -82,7 +81,7 @@ export class Coordinator<Data> {
   step(candidates: Iterable<WaitingJob>, self: OwnSlots, workers: readonly RankedWorker[]): readonly WaitingJob[] {
     const nowMs = this.#context.db.clock.nowMs();
     if (workers !== this.#workers) this.#setWorkers(workers);
-    const peers = this.#loaded?.claims && this.#loaded.offers ? this.#peersInTurn() : [];
+    const peers = this.#loaded?.claims && this.#loaded.offers ? [...this.#outboxes.values()] : [];
     const lagMs = nowMs < this.#lag.untilMs ? this.#lag.delayMs : 0;
     const slots = slotsOf(self, peers);
     this.#deadlineMs = Number.POSITIVE_INFINITY;
@@ -107,16 +106,6 @@ export class Coordinator<Data> {
     }
     this.#planner.retain(new Set(this.#outboxes.keys()));
     if (this.#outboxes.size > 0 && this.#loaded === undefined) this.#follow();
-  }
-
-  /**
-   * Starts at a random peer, so that a job is not offered to the workers of a failed host one after
-   * another. The standby comes last, because it can only take over while it has a free slot.
-   */
-  #peersInTurn(): Outbox[] {
-    const peers = [...this.#outboxes.values()];
-    const start = 1 + Math.floor(randomFraction() * Math.max(0, peers.length - 1));
-    return [...peers.slice(start), ...peers.slice(1, start), ...peers.slice(0, 1)];
   }
 
   #revoke(peer: Outbox): void {

@@ -1,5 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import type { ActiveJob, WorkOptions } from './job.ts';
+import { QueueKeys } from './keys.ts';
 import { QueueCluster, type WorkerProcess } from './testing/queue-cluster.ts';
 
 interface Start {
@@ -8,6 +9,7 @@ interface Start {
   readonly atMs: number;
 }
 
+const keys = new QueueKeys('tasks');
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
 
 /** Starts workers one after another, so that worker 0 coordinates and worker 1 is the standby. */
@@ -66,7 +68,64 @@ describe('order', () => {
   });
 });
 
+describe('fairness', () => {
+  test('equally loaded workers take turns', async () => {
+    const { clock, queue, starts } = await setUp(4, () => 0, { concurrency: 3 });
+    for (const job of range(8)) await Promise.all([queue.add(job), clock.run(10)]);
+    expect(starts.map(({ worker }) => worker)).toEqual([0, 1, 2, 3, 0, 1, 2, 3]);
+  });
+
+  test.each([0, 1])('a retry leaves worker %i, although it is the least loaded', async (broken) => {
+    const durationMs = (_: number, worker: number): number => {
+      if (worker === broken) throw new Error('unknown kind of job');
+      return 60_000;
+    };
+    const { clock, queue, starts } = await setUp(2, durationMs, { concurrency: 10 });
+    for (const job of range(6)) await Promise.all([queue.add(job, { attempts: 2, backoffMs: 10 }), clock.run(100)]);
+    expect(starts.filter(({ worker }) => worker !== broken).map(({ job }) => job)).toEqual(range(6));
+    expect(await queue.counts()).toMatchObject({ active: 6, dead: 0 });
+  });
+
+  test('a retry avoids its worker although the coordinator has changed', async () => {
+    const durationMs = (job: number): number => {
+      if (job === 1) throw new Error('failed');
+      return job === 0 ? 0 : 60_000;
+    };
+    const { clock, queue, starts, workers } = await setUp(3, durationMs, { concurrency: 10 });
+    for (const job of range(3)) await Promise.all([queue.add(job, { attempts: 2 }), clock.run(10)]);
+    void workers[0]!.worker.close();
+    await clock.run(2_000);
+    expect(starts.filter(({ job }) => job === 1).map(({ worker }) => worker)).toEqual([1, 2]);
+  });
+
+  test('a retry does not wait if only its previous worker is free', async () => {
+    const durationMs = (job: number): number => {
+      if (job === 1) throw new Error('failed');
+      return 60_000;
+    };
+    const { clock, queue, starts } = await setUp(2, durationMs);
+    for (const job of range(2)) await Promise.all([queue.add(job, { attempts: 2, backoffMs: 10 }), clock.run(50)]);
+    expect(starts.map(({ worker }) => worker)).toEqual([0, 1, 1]);
+  });
+});
+
 describe('cost', () => {
+  test('of an idle worker does not include the index keys of old jobs', async () => {
+    const { cluster, clock, queue } = await setUp(3, () => 0);
+    for (const job of range(6)) await Promise.all([queue.add(job, { priority: job < 3 ? 0 : 5 }), clock.run(10)]);
+    const oldKeys = [0, 5].map((priority) =>
+      keys.index({ state: 'ready', priority, atMicros: clock.wallMs() * 1_000, id: '' }),
+    );
+    await clock.run(15_000);
+    const ranges: string[][] = [];
+    cluster.onTxn = ({ success = [] }) => {
+      for (const { requestRange: read } of success) if (read) ranges.push([`${read.key}`, `${read.rangeEnd}`]);
+    };
+    await clock.run(3_000);
+    expect(ranges).not.toEqual([]);
+    expect(ranges.filter(([from, end]) => oldKeys.some((key) => from! <= key && key < end!))).toEqual([]);
+  });
+
   test.each(['a backlog', 'a light load'])('per job does not grow with the workers under %s', async (load) => {
     const messagesPerJob = async (count: number): Promise<number> => {
       const { cluster, clock, queue, order } = await setUp(count, () => 10);
@@ -122,6 +181,20 @@ describe('a waiting job', () => {
     expect(starts.map(({ worker }) => worker).sort()).toEqual(range(5).filter((i) => !dead.includes(i)));
   });
 
+  test.each([
+    ['ready', {}],
+    ['delayed', { delayMs: 20_000 }],
+    ['of an unknown priority', { priority: -7 }],
+  ])('that is %s reaches the last of many busy workers within two seconds', async (_, options) => {
+    const { clock, queue, starts, workers } = await setUp(12, (job, worker) => (job < 0 || worker < 11 ? 1e6 : 1));
+    await queue.addAll(range(12));
+    await clock.run(30_000);
+    workers[0]!.kill({ expiresAfterMs: 1e6 });
+    await queue.add(-1, options);
+    await clock.run(('delayMs' in options ? options.delayMs : 0) + 2_000);
+    expect(starts.at(-1)).toMatchObject({ job: -1, worker: 11 });
+  });
+
   test('starts within a second if each worker stalls after taking over', async () => {
     const { clock, queue, starts, workers } = await setUp(5, () => 60_000);
     workers[0]!.kill();
@@ -147,11 +220,13 @@ describe('a waiting job', () => {
   test('is offered to a dead worker only once', async () => {
     const { clock, queue, starts, workers } = await setUp(3, (job) => (job === 0 ? 60_000 : 0));
     workers[2]!.kill();
-    for (const job of range(2)) await Promise.all([queue.add(job), clock.run(500)]);
-    const addedMs = clock.nowMs();
-    await queue.add(2);
-    await clock.run(10);
-    expect(starts.at(-1)).toEqual({ job: 2, worker: 1, atMs: addedMs });
+    for (const job of range(3)) await Promise.all([queue.add(job), clock.run(500)]);
+    for (const job of [3, 4]) {
+      const addedMs = clock.nowMs();
+      await queue.add(job);
+      await clock.run(10);
+      expect(starts.at(-1)).toEqual({ job, worker: 1, atMs: addedMs });
+    }
   });
 
   test('is offered again to a worker that has returned from a long job', async () => {

@@ -8,10 +8,10 @@ import { isNoSpace, isTransient } from '@quorate/client/internal';
 import { Coordinator } from './coordinator.ts';
 import type { Executor } from './executor.ts';
 import type { Inbox } from './inbox.ts';
+import { IndexPoller } from './index-poller.ts';
 import type { WaitingJob } from './index-window.ts';
 import type { ClaimResult } from './job-store.ts';
 import type { KeyedEntry } from './keys.ts';
-import { findClaimable } from './scans.ts';
 import { TaskGroup } from './task-group.ts';
 import { WaitingJobs } from './waiting-jobs.ts';
 import type { RankedWorker, WorkerRegistry } from './worker-registry.ts';
@@ -41,8 +41,8 @@ const takeoverMs = 250;
 const latencyMaxMs = 250;
 /** How long a new coordinator has to make its offers, plus a multiple of the latency. */
 const firstOffersMs = 50;
-/** An idle worker polls at this interval times its rank, so the total rate is nearly constant. */
-const pollMsPerRank = 1_000;
+/** The longest interval at which an idle worker polls. */
+const pollMs = 1_000;
 /** Polls are more frequent after a takeover, because handlers that block the event loop cause many. */
 const afterTakeover = { pollMsPerRank: 100, durationMs: 60_000 };
 const announceRetryMs = 1_000;
@@ -54,11 +54,12 @@ export class Dispatcher<Data> {
   readonly #executor: Executor<Data>;
   readonly #inbox: Inbox<Data>;
   readonly #tasks: TaskGroup;
+  readonly #poller: IndexPoller;
   #watching: Watching<Data> | undefined;
   /** Since when this worker has had a free slot and no offered job. */
   #idleSinceMs = never;
-  #polled: Suspect | undefined;
-  #polledMs = -never;
+  /** The latest poll. A job that it found after an empty one is checked again sooner. */
+  #polled: { readonly atMs: number; readonly suspect?: Suspect; readonly isFirst?: boolean } = { atMs: -never };
   /** The coordinator's term, and when this worker noticed it. */
   #term = { value: 0, sinceMs: -never };
   /** True while a poll or the claim of a neglected job is in flight. */
@@ -84,6 +85,7 @@ export class Dispatcher<Data> {
     this.#executor = executor;
     this.#inbox = inbox;
     this.#tasks = new TaskGroup(executor.wakeup, context.db.clock);
+    this.#poller = new IndexPoller(context.db, context.keys);
   }
 
   /** Runs until the signal is aborted or a request fails. */
@@ -195,7 +197,8 @@ export class Dispatcher<Data> {
     this.#inbox.discard();
     if (!waiting.isLoaded || (freeSlots <= 0 && workers.length <= 1)) return never;
     if (waiting.isSortingDueJobs(wallMs, !this.#session.isFull)) return never;
-    const own = coordinator.step(waiting.candidates(wallMs), { slots, free: Math.min(freeSlots, slots) }, workers);
+    const self = { name: this.#session.name, slots, free: Math.min(freeSlots, slots) };
+    const own = coordinator.step(waiting.candidates(wallMs), self, workers);
     for (const job of own) this.#start(this.#claimWatched(job, waiting));
     waiting.readAhead(coordinator.offeredCount);
     return Math.min(coordinator.deadlineMs - nowMs, waiting.dueInMs(wallMs));
@@ -225,18 +228,28 @@ export class Dispatcher<Data> {
   #checkCoordinator(rank: number, nowMs: number): number {
     const patienceMs = takeoverMs + 4 * Math.min(this.#latencyMs, latencyMaxMs);
     const waiting = this.#watching?.waiting;
+    if (waiting === undefined) return this.#pollCoordinator(rank, nowMs, patienceMs);
     const wallMs = this.#context.db.clock.wallMs();
-    if (this.#polled !== undefined && this.#polled.sinceMs < this.#idleSinceMs) this.#polled = undefined;
-    const suspect = waiting === undefined ? this.#polled : firstSuspect(waiting, nowMs, wallMs);
-    if (suspect !== undefined) {
-      const waitMs = Math.max(suspect.sinceMs, this.#idleSinceMs) + patienceMs - nowMs;
-      if (waitMs > 0) return waitMs;
+    const suspect = firstSuspect(waiting, nowMs, wallMs);
+    if (suspect === undefined) return waiting.dueInMs(wallMs);
+    const waitMs = Math.max(suspect.sinceMs, this.#idleSinceMs) + patienceMs - nowMs;
+    if (waitMs > 0) return waitMs;
+    this.#claimNeglected(suspect);
+    return never;
+  }
+
+  /** A job is neglected if two polls find it. A read is cheaper than a claim that fails. */
+  #pollCoordinator(rank: number, nowMs: number, patienceMs: number): number {
+    const { atMs } = this.#polled;
+    if (atMs < this.#idleSinceMs) this.#polled = { atMs };
+    const { suspect, isFirst } = this.#polled;
+    if (suspect !== undefined && atMs >= suspect.sinceMs + patienceMs) {
+      this.#polled = { atMs };
       this.#claimNeglected(suspect);
       return never;
     }
-    if (waiting !== undefined) return waiting.dueInMs(wallMs);
-    const pollAtMs = this.#polledMs + this.#pollIntervalMs(rank, nowMs);
-    const waitMs = Math.max(this.#idleSinceMs + patienceMs, pollAtMs) - nowMs;
+    const intervalMs = isFirst ? patienceMs : this.#pollIntervalMs(rank, nowMs);
+    const waitMs = Math.max(this.#idleSinceMs + patienceMs, atMs + intervalMs) - nowMs;
     if (waitMs > 0) return waitMs;
     this.#tasks.run(this.#poll());
     return never;
@@ -246,21 +259,22 @@ export class Dispatcher<Data> {
     const { highestTerm } = this.#registry;
     if (highestTerm !== this.#term.value) this.#term = { value: highestTerm, sinceMs: nowMs };
     const isRecent = nowMs - this.#term.sinceMs < afterTakeover.durationMs;
-    return rank * (isRecent ? afterTakeover.pollMsPerRank : pollMsPerRank);
+    return isRecent ? Math.min(rank * afterTakeover.pollMsPerRank, pollMs) : pollMs;
   }
 
   async #poll(): Promise<void> {
-    const { db, keys } = this.#context;
     this.#isChecking = true;
-    const job = await findClaimable(db, keys, { signal: this.#tasks.signal }).catch(ignoreTransient);
+    const job = await this.#poller.findFirst({ signal: this.#tasks.signal }).catch(ignoreTransient);
     this.#isChecking = false;
-    this.#polledMs = db.clock.nowMs();
-    this.#polled = job && { job, sinceMs: this.#polledMs };
+    const atMs = this.#context.db.clock.nowMs();
+    const { suspect } = this.#polled;
+    if (job === undefined) this.#polled = { atMs };
+    else if (job.key === suspect?.job.key) this.#polled = { atMs, suspect };
+    else this.#polled = { atMs, suspect: { job, sinceMs: atMs }, isFirst: suspect === undefined };
   }
 
   #claimNeglected({ job, watched }: Suspect): void {
     this.#isChecking = true;
-    this.#polled = undefined;
     const claiming = watched === undefined ? this.#claim(job) : this.#claimWatched(watched, this.#watching!.waiting);
     this.#start(claiming.then((result) => this.#takeOver(result)));
   }
@@ -283,6 +297,7 @@ export class Dispatcher<Data> {
   #claim(job: KeyedEntry, onBlocked?: () => void): Promise<ClaimResult<Data>> {
     const { clock } = this.#context.db;
     const startedMs = clock.nowMs();
+    this.#poller.notePriority(job.priority);
     const claiming = this.#session.claim(job);
     const settling = claiming.then((result) => {
       this.#latencyMs = clock.nowMs() - startedMs;

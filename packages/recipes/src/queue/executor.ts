@@ -1,25 +1,18 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
 import { Deferred, debugAssert, TransientSet, Wakeup } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import {
-  callListener,
-  errorText,
-  isNoSpace,
-  isTooLarge,
-  randomFraction,
-  trace,
-  warn,
-  warnOnce,
-} from '@quorate/client/internal';
+import { callListener, isNoSpace, randomFraction, trace, warnOnce } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, storedJobOf } from './claim.ts';
 import { ClaimUpdates } from './claim-updates.ts';
 import { JobCanceledError, UnrecoverableError } from './errors.ts';
 import { warnOfFailure } from './failure-warnings.ts';
+import { finishJob, finishOps } from './finish-job.ts';
+import { type Completion, keepsCompleted } from './history.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
-import type { ClaimResult, FailureResult, FinishResult } from './job-store.ts';
-import { checkDuration } from './options.ts';
+import type { ClaimResult, FailureResult } from './job-store.ts';
+import { checkDelay } from './options.ts';
 import { invalidRecordMessage } from './stored-job.ts';
 import { type AttemptTraceEvent, attemptChannel, copyTraceContext } from './tracing.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';
@@ -42,11 +35,14 @@ interface Attempt<Data> {
   onReturn?: () => void;
 }
 
-/** What a handler has asked for through its job. */
+/** What a handler has asked for through its job, and what its outcome needs. */
 interface Requests<Data> {
+  /** When the attempt started, if the queue keeps completed jobs. */
+  readonly startedAtMs?: number | undefined;
   snoozeMs?: number;
   /** The argument of the last call of `finishOps`. */
   finish?: { readonly value: unknown };
+  finishesWithHistory?: boolean;
   /** Created by the first update. */
   updates?: ClaimUpdates<Data>;
   /** Set when the attempt has an outcome. A handler that is still running can update nothing. */
@@ -67,6 +63,7 @@ export class Executor<Data> {
   readonly #handler: (job: ActiveJob<Data>) => unknown;
   readonly #options: WorkOptions<Data>;
   readonly #closing: AbortSignal;
+  readonly #keepsCompleted: boolean;
   readonly #attempts = new TransientSet<Attempt<Data>>();
   /** One task per job until its outcome is recorded, and one per handler that has timed out. */
   readonly #tasks = new TransientSet<Promise<void>>();
@@ -91,6 +88,7 @@ export class Executor<Data> {
     this.#options = options;
     this.#concurrency = options.concurrency ?? 1;
     this.#closing = closing;
+    this.#keepsCompleted = keepsCompleted(context.retention);
   }
 
   get concurrency(): number {
@@ -198,7 +196,9 @@ export class Executor<Data> {
 
   /** Runs one attempt in a reserved slot. Returns a claim, with a new slot, to run it again. */
   async #runOnce(session: WorkerSession<Data>, claimed: Claim<Data>): Promise<Claim<Data> | undefined> {
-    const requests: Requests<Data> = {};
+    const requests: Requests<Data> = {
+      startedAtMs: this.#keepsCompleted ? this.#context.db.clock.wallMs() : undefined,
+    };
     const { job, outcome } = await this.#attempt(session, claimed, requests);
     requests.isOver = true;
     this.#usedSlots--;
@@ -217,19 +217,30 @@ export class Executor<Data> {
       return undefined;
     }
     if (outcome.kind === 'completed') {
-      const result = await this.#finish(claim, outcome.value);
+      const completion = this.#completionOf(session, requests, outcome.value);
+      const result = await finishJob(this.#context, claim, outcome.value, completion);
       const isOwnWrite = result === 'unknown' && earlyEnd === 'unchanged';
       if (result === 'finished') this.#reportCompleted(job, outcome.value);
       else if ((requests.finish || result === 'unknown') && (await wasCompleted()))
         this.#reportCompleted(job, isOwnWrite ? outcome.value : (requests.finish ?? outcome).value);
       return undefined;
     }
+    if (
+      outcome.kind === 'released' &&
+      outcome.delayMs !== undefined &&
+      !job.signal.aborted &&
+      hasUnstoredData(job, claim)
+    )
+      warnOnce(
+        `queue ${this.#context.keys.name}: a handler changed job.data and snoozed, which discards the change; ` +
+          'store it with job.updateData',
+      );
     for (let current = outcome; ; ) {
       try {
         const isRecorded =
           current.kind === 'released'
             ? await store.release(claim, current.delayMs)
-            : (await this.#fail(claim, job, current.error, endedMs)) !== 'stale';
+            : (await this.#fail(session, claim, job, current.error, endedMs)) !== 'stale';
         // The handler's commit may have been in flight.
         if (!isRecorded && requests.finish && (await wasCompleted()))
           this.#reportCommitted(job, current, requests.finish.value);
@@ -241,7 +252,8 @@ export class Executor<Data> {
       // A handler that only failed because the store is full keeps its attempts.
       if (current.kind === 'failed' && isNoSpace(current.error)) {
         this.#reportFailed(job, current.error, false);
-        current = { kind: 'released' };
+        // If only the history needed space, the next call of `finishOps` does without.
+        current = requests.finishesWithHistory ? { kind: 'released', delayMs: 0 } : { kind: 'released' };
       }
       // The outcome needs space. Retrying the job here, when it is due, may free that space.
       const stored = current.kind === 'failed' ? { ...claim.stored, failed: claim.stored.failed + 1 } : claim.stored;
@@ -353,11 +365,13 @@ export class Executor<Data> {
       isOwner: () => ({ ...guard, key: Buffer.from(guard.key) }),
       finishOps: (value) => {
         requests.finish = { value };
-        return this.#context.store.finishOps(requests.updates?.claim ?? claim, requests.finish);
+        const completion = this.#completionOf(session, requests, value);
+        requests.finishesWithHistory = completion !== undefined;
+        return finishOps(this.#context, requests.updates?.claim ?? claim, requests.finish, completion);
       },
       snooze: (delayMs) => {
-        checkDuration('delayMs', delayMs);
-        requests.snoozeMs = delayMs;
+        checkDelay(delayMs);
+        requests.snoozeMs = Math.max(delayMs, 0);
       },
       updateProgress: async (progress) => updates()?.updateProgress(progress) ?? false,
       updateData: async (next) => {
@@ -377,35 +391,35 @@ export class Executor<Data> {
 
   #reportCompleted(job: Job<Data>, result: unknown): void {
     this.#context.attemptCounts.completed++;
+    this.#context.ended.completed.notify();
     callListener(this.#options.onCompleted, { job, result });
   }
 
-  /** A job whose result cannot be stored still completes, because its effects have happened. */
-  async #finish(claim: Claim<Data>, value: unknown): Promise<FinishResult> {
-    const { keys, store } = this.#context;
-    let isSerializable = false;
-    try {
-      const ops = store.finishOps(claim, { value });
-      isSerializable = true;
-      return await store.finish(claim, ops);
-    } catch (error) {
-      if (isSerializable && !isNoSpace(error) && !isTooLarge(error)) throw error;
-      const result = await store.finish(claim, store.finishOps(claim, undefined));
-      // A write whose response was lost may have preceded the one that was rejected.
-      if (result === 'stale') return 'unknown';
-      warn(`the result of job ${claim.id} in queue ${keys.name} was not stored: ${errorText(error)}`);
-      return result;
-    }
+  /** Returns undefined if the job is not to be recorded. A full store accepts only deletes. */
+  #completionOf(
+    session: WorkerSession<Data> | undefined,
+    { startedAtMs }: Requests<Data>,
+    result: unknown,
+  ): Completion | undefined {
+    if (startedAtMs === undefined || session?.isFull) return undefined;
+    return { startedAtMs, finishedAtMs: this.#context.db.clock.wallMs(), result };
   }
 
-  async #fail(claim: Claim<Data>, job: Job<Data>, error: unknown, atMs: number): Promise<FailureResult> {
+  async #fail(
+    session: WorkerSession<Data>,
+    claim: Claim<Data>,
+    job: Job<Data>,
+    error: unknown,
+    atMs: number,
+  ): Promise<FailureResult> {
     const isFinal = error instanceof UnrecoverableError;
     if (!isFinal && error instanceof Error && error.name === 'UnrecoverableError')
       warnOnce(
         `queue ${this.#context.keys.name}: an UnrecoverableError of another library does not prevent retries; ` +
           'import UnrecoverableError from quorate/queue',
       );
-    const result = await this.#context.store.fail(claim, { error: { ...storedError(error), atMs }, isFinal });
+    const failure = { error: { ...storedError(error), atMs }, isFinal, worker: session.name };
+    const result = await this.#context.store.fail(claim, failure);
     if (result !== 'stale') this.#reportFailed(job, error, result === 'dead');
     return result;
   }
@@ -426,7 +440,7 @@ export class Executor<Data> {
     const { onFailed } = this.#options;
     const source = `queue ${this.#context.keys.name}`;
     this.#context.attemptCounts.failed++;
-    if (isDead) this.#context.deaths.notify();
+    if (isDead) this.#context.ended.dead.notify();
     if (onFailed) callListener(onFailed, { job, error, isDead });
     else warnOfFailure(source, `job ${job.id} in ${source}`, error, isDead);
   }
@@ -435,4 +449,13 @@ export class Executor<Data> {
 /** Returns undefined if the job gets no further attempt. */
 function retryDelayOf(stored: Claim<unknown>['stored'], error: unknown): number | undefined {
   return error instanceof UnrecoverableError ? undefined : backoffMsOf(stored, randomFraction());
+}
+
+function hasUnstoredData<Data>({ data }: Job<Data>, claim: Claim<Data>): boolean {
+  try {
+    return JSON.stringify(data) !== JSON.stringify(storedJobOf(claim).data);
+  } catch {
+    // The stored data is JSON.
+    return true;
+  }
 }

@@ -13,12 +13,15 @@ export interface WaitingJob extends KeyedEntry {
   readonly revision: number;
   /** When this worker first saw the job, on the monotonic clock. */
   readonly seenMs: number;
+  /** The value of its index key: the worker on which the previous attempt failed, or empty. */
+  readonly failedOn: string;
 }
 
 interface KeyChange {
   readonly key: string;
   readonly revision: number;
-  readonly isDelete: boolean;
+  /** Undefined if the key was deleted. */
+  readonly value: string | undefined;
 }
 
 const pageSize = 1_000;
@@ -81,9 +84,9 @@ export class IndexWindow {
   }
 
   /** Adds an index key if the window covers it. A stale key only costs a failed claim. */
-  insert(key: string, revision: number): void {
+  insert(key: string, revision: number, failedOn: string): void {
     if (this.#isBeyond(key)) {
-      this.#lateChanges?.push({ key, revision, isDelete: false });
+      this.#lateChanges?.push({ key, revision, value: failedOn });
       return;
     }
     const i = this.#indexOf(key);
@@ -93,7 +96,7 @@ export class IndexWindow {
     // A time beyond the cap is never due, and version 0.9.0 stored such keys out of order.
     if (entry === undefined || entry.atMicros === timeMicrosMax) return;
     const { state, priority, atMicros, id } = entry;
-    const job = { state, priority, atMicros, id, key, revision, seenMs: this.#db.clock.nowMs() };
+    const job = { state, priority, atMicros, id, key, revision, seenMs: this.#db.clock.nowMs(), failedOn };
     this.#jobs.splice(i, known === undefined ? 0 : 1, job);
     debugAssert(i === 0 || this.#jobs[i - 1]!.key < key, 'job inserted behind a later one');
     debugAssert(i === this.#jobs.length - 1 || key < this.#jobs[i + 1]!.key, 'job inserted before an earlier one');
@@ -104,7 +107,7 @@ export class IndexWindow {
 
   /** Removes an index key unless it was written after `revision`. */
   remove(key: string, revision: number): void {
-    if (this.#isBeyond(key)) this.#lateChanges?.push({ key, revision, isDelete: true });
+    if (this.#isBeyond(key)) this.#lateChanges?.push({ key, revision, value: undefined });
     const i = this.#indexOf(key);
     const job = this.#jobs[i];
     if (job?.key === key && job.revision <= revision) this.#jobs.splice(i, 1);
@@ -119,13 +122,13 @@ export class IndexWindow {
     const [jobs, end] = [this.#jobs, this.#end];
     const lateChanges: KeyChange[] = [];
     this.#lateChanges = lateChanges;
-    const range = { end: `${prefix.slice(0, -1)}0`, limit: pageSize, keysOnly: true };
+    const range = { end: `${prefix.slice(0, -1)}0`, limit: pageSize };
     const { kvs, more, header } = await this.#db.kv.get(end === '' ? prefix : `${end}\0`, range, call);
     if (this.#lateChanges === lateChanges) this.#lateChanges = undefined;
     // The page no longer adjoins a window that was reset or truncated during the read.
     if (this.#jobs !== jobs || this.#end !== end) return header;
     this.#end = more ? kvs.at(-1)!.key.toString() : undefined;
-    for (const { key, modRevision } of kvs) this.insert(key.toString(), modRevision);
+    for (const { key, modRevision, value } of kvs) this.insert(key.toString(), modRevision, value.toString());
     for (const change of lateChanges) if (change.revision > header.revision) this.#change(change);
     this.#onGrowth();
     return header;
@@ -133,16 +136,18 @@ export class IndexWindow {
 
   #apply(events: readonly WatchEvent[]): void {
     const { length } = this.#jobs;
-    for (const { type, kv } of events)
-      this.#change({ key: kv.key.toString(), revision: kv.modRevision, isDelete: type === EventType.DELETE });
+    for (const { type, kv } of events) {
+      const value = type === EventType.DELETE ? undefined : kv.value.toString();
+      this.#change({ key: kv.key.toString(), revision: kv.modRevision, value });
+    }
     // A partial window that shrinks may need its next page.
     if (events.some(({ type }) => type !== EventType.DELETE) || (this.canReadMore && this.#jobs.length < length))
       this.#onGrowth();
   }
 
-  #change({ key, revision, isDelete }: KeyChange): void {
-    if (isDelete) this.remove(key, revision);
-    else this.insert(key, revision);
+  #change({ key, revision, value }: KeyChange): void {
+    if (value === undefined) this.remove(key, revision);
+    else this.insert(key, revision, value);
   }
 
   /** Returns the position of a key, or its insertion point. Most new keys belong at the end. */

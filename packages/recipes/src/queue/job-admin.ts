@@ -36,8 +36,6 @@ interface Located<Data> {
   readonly progress?: KeyValue | undefined;
 }
 
-/** Records can be large, so they are read in small pages. */
-const recordPageSize = 50;
 /** How often a read or a removal is retried when a worker changes the job concurrently. */
 const conflictRetriesMax = 20;
 
@@ -55,13 +53,7 @@ export class JobAdmin<Data> {
     return job && this.#describe(id, job.state, job.stored, job.progress);
   }
 
-  /** `expectedCount` keeps a caller that wants few jobs from reading a whole page of records. */
-  async *list(
-    state: JobState,
-    expectedCount: number,
-    call: CallOptions,
-  ): AsyncGenerator<JobInfo<Data>, void, undefined> {
-    const pageSize = Math.min(expectedCount, recordPageSize);
+  async *list(state: JobState, pageSize: number, call: CallOptions): AsyncGenerator<JobInfo<Data>, void, undefined> {
     if (state === 'dead') {
       const prefix = this.#keys.list('dead');
       for await (const kvs of scan(this.#db, { prefix, pageSize }, call))

@@ -20,7 +20,7 @@ import {
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, type ClaimEnd, readClaimEnd, storedJobOf, toClaim } from './claim.ts';
 import type { KeyedEntry, QueueKeys } from './keys.ts';
-import type { JobError, StoredJob, StoredResult } from './stored-job.ts';
+import { encodeClaim, type JobError, type StoredJob, type StoredResult } from './stored-job.ts';
 
 /** A transaction that writes the keys of one job. */
 export interface JobTxn {
@@ -37,6 +37,8 @@ export interface Failure {
   readonly error: JobError;
   /** Moves the job to the dead-letter queue even if it has attempts left. */
   readonly isFinal?: boolean;
+  /** The worker that ran the attempt. The retry goes to another one if possible. */
+  readonly worker?: string | undefined;
   /** Must hold in addition to the claim. */
   readonly conditions?: readonly Compare[];
 }
@@ -59,12 +61,14 @@ export class JobStore<Data> {
   readonly #keys: QueueKeys;
   readonly #signal: AbortSignal;
   readonly #batcher: TxnBatcher;
+  readonly #storesAddedTime: boolean;
   /** The guards of the claims whose job a write with an unknown outcome may have requeued, now or later. */
   readonly #mayBeRequeued = new WeakSet<Compare>();
   #claimCount = 0;
 
   /** Writes are retried after transient errors until the signal is aborted. */
-  constructor(db: ValueSpace, keys: QueueKeys, signal: AbortSignal) {
+  constructor(db: ValueSpace, keys: QueueKeys, signal: AbortSignal, storesAddedTime = false) {
+    this.#storesAddedTime = storesAddedTime;
     this.#db = db;
     this.#keys = keys;
     this.#signal = signal;
@@ -75,7 +79,7 @@ export class JobStore<Data> {
     const keys = this.#keys;
     const activeKey = keys.active(worker, id);
     // Identifies this claim if the response is lost.
-    const nonce = String(++this.#claimCount);
+    const nonce = encodeClaim(++this.#claimCount, this.#db.clock.wallMs());
     const readRecord = op.get(keys.job(id));
     const result = await this.#write(id, {
       compare: [...this.#isClaimable(key), compare.version(keys.worker(worker), '>', 0)],
@@ -116,7 +120,7 @@ export class JobStore<Data> {
   untrackedClaim(record: KeyValue, token: number): Claim<Data> {
     const id = record.key.toString().slice(this.#keys.list('job').length);
     const guard = compare.modRevision(record.key, '=', record.modRevision);
-    return toClaim(record, { id, key: this.#keys.held(id), token, guard });
+    return this.#toClaim(record, { id, key: this.#keys.held(id), token, guard });
   }
 
   /** Protects an untracked claim from recovery for as long as the lease lives. */
@@ -216,7 +220,8 @@ export class JobStore<Data> {
   }
 
   /** Records a failed attempt: schedules a retry, or moves the job to the dead-letter queue. */
-  async fail(claim: Claim<Data>, { error, isFinal = false, conditions = [] }: Failure): Promise<FailureResult> {
+  async fail(claim: Claim<Data>, failure: Failure): Promise<FailureResult> {
+    const { error } = failure;
     const failed = { ...storedJobOf(claim), failed: claim.stored.failed + 1 };
     const { atMs } = error;
     const message = error.message.slice(0, shortMessageLength);
@@ -229,12 +234,12 @@ export class JobStore<Data> {
     ];
     for (const variant of variants.slice(0, -1)) {
       try {
-        return await this.#storeFailure(claim, variant, { isFinal, conditions });
+        return await this.#storeFailure(claim, variant, failure);
       } catch (cause) {
         if (!isTooLarge(cause)) throw cause;
       }
     }
-    return this.#storeFailure(claim, variants.at(-1)!, { isFinal, conditions });
+    return this.#storeFailure(claim, variants.at(-1)!, failure);
   }
 
   /**
@@ -258,8 +263,8 @@ export class JobStore<Data> {
   }
 
   /** Moves a due job to the ready index, which is ordered by priority. */
-  promote(job: KeyedEntry): Promise<BatchedTxnResult> {
-    const success = [op.delete(job.key), op.put(this.#keys.index({ ...job, state: 'ready' }), '')];
+  promote(job: KeyedEntry, failedOn = ''): Promise<BatchedTxnResult> {
+    const success = [op.delete(job.key), op.put(this.#keys.index({ ...job, state: 'ready' }), failedOn)];
     return this.#write(job.id, { compare: [compare.version(job.key, '>', 0)], success });
   }
 
@@ -283,7 +288,15 @@ export class JobStore<Data> {
   }
 
   #trackedClaim(id: string, key: string, token: number, record: KeyValue): Claim<Data> {
-    return toClaim(record, { id, key, token, guard: compare.createRevision(key, '=', token) });
+    return this.#toClaim(record, { id, key, token, guard: compare.createRevision(key, '=', token) });
+  }
+
+  /** Derives the time of addition if the producer has not stored it, before a retry replaces its source. */
+  #toClaim(record: KeyValue, identity: Pick<Claim<Data>, 'id' | 'key' | 'token' | 'guard'>): Claim<Data> {
+    const claim = toClaim<Data>(record, identity);
+    const { stored } = claim;
+    const entry = this.#storesAddedTime && stored.addedAtMs === undefined && this.#keys.parseIndex(stored.place);
+    return entry ? { ...claim, stored: { ...stored, addedAtMs: Math.floor(entry.atMicros / 1_000) } } : claim;
   }
 
   #endOps({ id, key, hasProgress }: Claim<Data>): RequestOp[] {
@@ -297,7 +310,7 @@ export class JobStore<Data> {
   async #storeFailure(
     claim: Claim<Data>,
     failed: StoredJob<unknown>,
-    { isFinal, conditions }: Required<Omit<Failure, 'error'>>,
+    { isFinal = false, worker = '', conditions = [] }: Failure,
   ): Promise<FailureResult> {
     const keys = this.#keys;
     const { id } = claim;
@@ -308,7 +321,7 @@ export class JobStore<Data> {
     const isDead = backoffMs === undefined;
     const record = JSON.stringify(isDead ? failed : { ...failed, place });
     const recordKey = isDead ? keys.dead(id) : keys.job(id);
-    const moved = isDead ? op.delete(keys.job(id)) : op.put(place, '');
+    const moved = isDead ? op.delete(keys.job(id)) : op.put(place, worker);
     const success = [...this.#endOps(claim), op.put(recordKey, record), moved];
     const result = await this.#requeue(claim, { compare: guards, success, failure: [op.get(recordKey)] });
     const mayHaveCommitted = this.#mayBeRequeued.has(claim.guard);

@@ -10,6 +10,13 @@ export interface QueueOptions {
   readonly keepDeadMs?: number | undefined;
   /** Workers delete the oldest dead jobs beyond this number. Default: no limit. */
   readonly keepDeadCount?: number | undefined;
+  /**
+   * Workers keep the jobs that they complete for this many milliseconds. Without this option and
+   * `keepCompletedCount`, completed jobs are deleted.
+   */
+  readonly keepCompletedMs?: number | undefined;
+  /** Workers keep the jobs that they complete, and delete the oldest beyond this number. */
+  readonly keepCompletedCount?: number | undefined;
 }
 
 /** One attempt of a job. A test can pass a hand-written one to a handler. */

@@ -6,6 +6,8 @@
  * - `ready/RANK-TIME-ID`, `delayed/TIME-RANK-ID`: indexes of the waiting jobs, in processing order.
  * - `active/WORKER/ID`: a worker's claim on a job.
  * - `dead/ID`: the record of a job that has used up its attempts, in place of `job/ID`.
+ * - `completed/ORDER-ID`: the record of a completed job, if the queue keeps them. Newest first.
+ * - `last-completed/ID`: the ORDER of the latest such record with this id.
  * - `worker/WORKER`: a live worker, attached to its lease.
  * - `inbox/WORKER/offer`: the index keys that a worker should claim next.
  * - `inbox/WORKER/cancel/ID`: tells a worker that its active job was canceled.
@@ -34,6 +36,13 @@ export interface IndexEntry {
 /** An index entry and its key. */
 export interface KeyedEntry extends IndexEntry {
   readonly key: string;
+}
+
+/** The contents of a key under `completed/`. */
+export interface CompletedEntry {
+  readonly id: string;
+  /** When the job completed, in milliseconds since the Unix epoch. */
+  readonly finishedAtMs: number;
 }
 
 /** The prefix of all queues. The name of a queue is the next path segment. */
@@ -65,7 +74,7 @@ export class QueueKeys {
   }
 
   /** Returns the prefix of one group of keys. */
-  list(group: JobState | 'job' | 'worker' | 'inbox' | 'expiry'): string {
+  list(group: JobState | 'completed' | 'job' | 'worker' | 'inbox' | 'expiry'): string {
     return `${this.prefix}${group}/`;
   }
 
@@ -75,6 +84,15 @@ export class QueueKeys {
 
   dead(id: string): string {
     return `${this.list('dead')}${id}`;
+  }
+
+  /** `order` is the result of {@link completedOrder}. */
+  completed(order: string, id: string): string {
+    return `${this.list('completed')}${order}-${id}`;
+  }
+
+  lastCompleted(id: string): string {
+    return `${this.prefix}last-completed/${id}`;
   }
 
   worker(worker: string): string {
@@ -146,6 +164,13 @@ export class QueueKeys {
     return entry.state === 'ready' ? [place] : [place, this.index({ ...entry, state: 'ready' })];
   }
 
+  /** Splits a key under `completed/`. An invalid one counts as very old. */
+  parseCompleted(key: string): CompletedEntry {
+    const rest = key.slice(this.list('completed').length);
+    const [order = '', time = timeMicrosMax] = /^(\d{16})-\d{16}-/.exec(rest) ?? [];
+    return { id: rest.slice(order.length), finishedAtMs: timeMicrosMax - Number(time) };
+  }
+
   /** Splits a key under `inbox/`. An offer has no `canceledId`. */
   parseInbox(key: string): { readonly worker: string; readonly canceledId: string | undefined } {
     const [worker = '', kind, ...id] = key.slice(this.list('inbox').length).split('/');
@@ -163,6 +188,11 @@ export class QueueKeys {
 /** Derives the number of active jobs from key counts. Claims in a full store have no active key. */
 export function activeCount(keys: Readonly<Record<'job' | 'ready' | 'delayed' | 'active', number>>): number {
   return Math.max(keys.active, keys.job - keys.ready - keys.delayed);
+}
+
+/** Sorts later completions first. The fencing token orders those of one millisecond. */
+export function completedOrder(finishedAtMs: number, token: number): string {
+  return [finishedAtMs, token].map((value) => sortableTime(timeMicrosMax - Math.floor(value))).join('-');
 }
 
 function sortableTime(micros: number): string {

@@ -15,6 +15,8 @@ export interface Peer {
 
 /** The coordinator's own worker, which needs no offers. */
 export interface OwnSlots {
+  /** Undefined if it could not register in a full store. */
+  readonly name: string | undefined;
   readonly slots: number;
   readonly free: number;
 }
@@ -42,6 +44,17 @@ interface Account {
   durationMs: number;
   /** When it last made a claim, or its offer was first stored. Infinity until it is stored. */
   waitingSinceMs: number;
+  /** Higher if the worker got a job more recently than another. */
+  turn: number;
+}
+
+/** A worker that can be given more jobs in the current plan. */
+interface Taker {
+  readonly name: string | undefined;
+  readonly account: Account;
+  /** The number of jobs that it runs or was given. */
+  load: number;
+  readonly loadMax: number;
 }
 
 /** A job in an offer. */
@@ -73,12 +86,15 @@ const offerLengthMax = 16_000;
 
 export class OfferPlanner {
   readonly #accounts = new Map<string, Account>();
+  /** The coordinator's worker has no offer, and knows its own load, so only its turn is used. */
+  readonly #own = newAccount();
   /** By job id. */
   readonly #offers = new Map<string, OfferedJob>();
   /** The value of `#assigned` when a job was first offered. It survives revocations. */
   readonly #firstOffered = new WeakMap<WaitingJob, number>();
   /** The number of distinct jobs that were assigned so far. */
   #assigned = 0;
+  #turns = 0;
 
   get offeredCount(): number {
     return this.#offers.size;
@@ -154,21 +170,20 @@ export class OfferPlanner {
     );
   }
 
-  /**
-   * Assigns `candidates`, which are in processing order: first to free slots, the least loaded
-   * worker first, and then to busy peers as prefetch. Ties go to the coordinator, and then to the
-   * earlier peer.
-   */
+  /** Assigns `candidates`, which are in processing order: to free slots, and then to busy peers as prefetch. */
   plan(candidates: Iterable<WaitingJob>, self: OwnSlots, peers: readonly Peer[], timing: Timing): Plan {
     const own: WaitingJob[] = [];
     const offered = new Set<string>();
-    const takers = this.#takers(self, peers, timing, offered);
+    const usable = peers.filter(({ isSuspended }) => !isSuspended);
+    const free = this.#freeTakers(self, usable);
+    let hungry: Taker[] | undefined;
     const overtakesMax = overtakesPerSlotMax * slotsOf(self, peers);
     let priority: number | undefined;
     let oldest = Number.POSITIVE_INFINITY;
-    let taker = takers.next();
     for (const job of candidates) {
-      if (taker.done) break;
+      if (free.length === 0) hungry ??= this.#hungryTakers(usable, timing, offered);
+      const takers = hungry ?? free;
+      if (takers.length === 0) break;
       if (job.priority !== priority) [priority, oldest] = [job.priority, Number.POSITIVE_INFINITY];
       const firstOffered = this.#firstOffered.get(job);
       if (firstOffered !== undefined) oldest = Math.min(oldest, firstOffered);
@@ -177,12 +192,15 @@ export class OfferPlanner {
         if (this.#assigned - oldest >= overtakesMax) break;
         this.#assigned++;
       }
-      if (taker.value === undefined) own.push(job);
+      const taker = chooseTaker(takers, job, takers === free);
+      taker.account.turn = ++this.#turns;
+      if (taker.account === this.#own) own.push(job);
       else {
-        this.#offer(job, this.#accountOf(taker.value));
-        offered.add(taker.value);
+        this.#offer(job, taker.account);
+        offered.add(taker.name!);
       }
-      taker = takers.next();
+      taker.load++;
+      if (!canTake(taker)) takers.splice(takers.indexOf(taker), 1);
     }
     for (const worker of offered) this.#accountOf(worker).offer.sort(byPriority);
     debugAssert(own.length <= Math.max(self.free, 0), 'coordinator claims more jobs than it has free slots');
@@ -194,41 +212,34 @@ export class OfferPlanner {
     return { own, offered };
   }
 
-  /** Yields the worker for each next job, or undefined for the coordinator. */
-  *#takers(
-    self: OwnSlots,
-    peers: readonly Peer[],
-    { nowMs, lagMs }: Timing,
-    offered: Set<string>,
-  ): Generator<string | undefined> {
-    const usable = peers
-      .filter(({ isSuspended }) => !isSuspended)
-      .map(({ name, slots }) => ({ name, slots, account: this.#accountOf(name) }));
-    for (let ownFree = self.free; ; ) {
-      let best: string | undefined;
-      let bestLoad = ownFree > 0 ? self.slots - ownFree : Number.POSITIVE_INFINITY;
-      for (const { name, slots, account } of usable) {
-        const load = loadOf(account);
-        if (load < slots && load < bestLoad && hasCapacity(account)) [best, bestLoad] = [name, load];
-      }
-      if (bestLoad === Number.POSITIVE_INFINITY) break;
-      if (best === undefined) ownFree--;
-      yield best;
+  /** Returns the workers that have a free slot. */
+  #freeTakers(self: OwnSlots, peers: readonly Peer[]): Taker[] {
+    const takers: Taker[] = [];
+    if (self.free > 0)
+      takers.push({ name: self.name, account: this.#own, load: self.slots - self.free, loadMax: self.slots });
+    for (const { name, slots } of peers) {
+      const account = this.#accountOf(name);
+      const load = loadOf(account);
+      if (load < slots && hasCapacity(account)) takers.push({ name, account, load, loadMax: slots });
     }
+    return takers;
+  }
+
+  /** Returns the peers that get prefetch. */
+  #hungryTakers(peers: readonly Peer[], { nowMs, lagMs }: Timing, offered: ReadonlySet<string>): Taker[] {
     const limitMs = shortJobLimitMs(lagMs);
-    let hungry: { name: string; account: Account; loadMax: number }[] = [];
-    for (const { name, slots, account } of usable) {
+    const takers: Taker[] = [];
+    for (const { name, slots } of peers) {
+      const account = this.#accountOf(name);
       if (account.durationMs >= limitMs) continue;
       // A slot that runs a long job does not help to drain the offer.
       const shortSlots = slots - countStartedBefore(account, nowMs - limitMs);
+      const load = loadOf(account);
       // Each change of an offer is a write, so it is refilled only when one job per slot is left.
-      if (loadOf(account) <= slots + shortSlots || offered.has(name))
-        hungry.push({ name, account, loadMax: slots + prefetchPerSlot * shortSlots });
+      if (load <= slots + shortSlots || offered.has(name))
+        takers.push({ name, account, load, loadMax: slots + prefetchPerSlot * shortSlots });
     }
-    while (hungry.length > 0) {
-      hungry = hungry.filter(({ account, loadMax }) => loadOf(account) < loadMax && hasCapacity(account));
-      for (const { name } of hungry) yield name;
-    }
+    return takers.filter(canTake);
   }
 
   #offer(job: WaitingJob, to: Account): void {
@@ -246,8 +257,7 @@ export class OfferPlanner {
   #accountOf(worker: string): Account {
     let account = this.#accounts.get(worker);
     if (account === undefined) {
-      const unknown = Number.POSITIVE_INFINITY;
-      account = { running: new Map(), offer: [], durationMs: unknown, waitingSinceMs: unknown };
+      account = newAccount();
       this.#accounts.set(worker, account);
     }
     return account;
@@ -257,6 +267,29 @@ export class OfferPlanner {
 /** Returns the number of slots of all workers. */
 export function slotsOf(self: OwnSlots, peers: readonly Peer[]): number {
   return peers.reduce((sum, { slots }) => sum + slots, self.slots);
+}
+
+/**
+ * Prefers a worker on which the job has not just failed, then optionally the least loaded one, and
+ * then the one that has waited longest for a job.
+ */
+function chooseTaker(takers: readonly Taker[], { failedOn }: WaitingJob, isByLoad: boolean): Taker {
+  return takers.reduce((best, next) => {
+    const order =
+      Number(next.name === failedOn) - Number(best.name === failedOn) ||
+      (isByLoad ? next.load - best.load : 0) ||
+      next.account.turn - best.account.turn;
+    return order < 0 ? next : best;
+  });
+}
+
+function canTake({ account, load, loadMax }: Taker): boolean {
+  return load < loadMax && hasCapacity(account);
+}
+
+function newAccount(): Account {
+  const unknown = Number.POSITIVE_INFINITY;
+  return { running: new Map(), offer: [], durationMs: unknown, waitingSinceMs: unknown, turn: 0 };
 }
 
 function shortJobLimitMs(lagMs: number): number {

@@ -20,6 +20,8 @@ const queueNames: OptionTable<QueueOptions> = {
   defaultJobOptions: true,
   keepDeadMs: 'number',
   keepDeadCount: 'number',
+  keepCompletedMs: 'number',
+  keepCompletedCount: 'number',
 };
 
 const workNames: OptionTable<WorkOptions<unknown>> = {
@@ -41,7 +43,7 @@ export function checkJobOptions(options: JobOptions): void {
     );
   if (!Number.isInteger(attempts) || attempts < 1)
     throw new RangeError(`attempts must be an integer above 0, not ${inspect(attempts)}`);
-  checkDuration('delayMs', delayMs);
+  checkDelay(delayMs);
   checkDuration('backoffMs', backoffMs);
   checkDuration('keepResultMs', keepResultMs);
   checkAttemptTimeout(options);
@@ -50,10 +52,12 @@ export function checkJobOptions(options: JobOptions): void {
 /** Throws TypeError or RangeError for an unknown or invalid option. */
 export function parseQueueOptions(given: QueueOptions): QueueOptions {
   const options = parseStrictOptions('new Queue(db, name, options)', given, queueNames);
-  const { keepDeadMs = 0, keepDeadCount = 0 } = options;
-  checkDuration('keepDeadMs', keepDeadMs);
-  if (!Number.isInteger(keepDeadCount) || keepDeadCount < 0)
-    throw new RangeError(`keepDeadCount must be an integer of 0 or more, not ${inspect(keepDeadCount)}`);
+  for (const name of ['keepDeadMs', 'keepCompletedMs'] as const) checkDuration(name, options[name] ?? 0);
+  for (const name of ['keepDeadCount', 'keepCompletedCount'] as const) {
+    const count = options[name] ?? 0;
+    if (!Number.isInteger(count) || count < 0)
+      throw new RangeError(`${name} must be an integer of 0 or more, not ${inspect(count)}`);
+  }
   if (options.defaultJobOptions === undefined) return options;
   const defaultJobOptions = parseStrictOptions('defaultJobOptions', options.defaultJobOptions, defaultNames);
   checkJobOptions(defaultJobOptions);
@@ -77,15 +81,21 @@ export function checkDuration(name: string, value: number): void {
   throw new RangeError(`${name} must be a number of milliseconds, not ${inspect(value)}`);
 }
 
+/** Accepts a negative delay, which is how callers express a due time that has passed. */
+export function checkDelay(delayMs: number): void {
+  if (!Number.isFinite(delayMs)) checkDuration('delayMs', delayMs);
+}
+
 /** Accepts a missing value. */
 export function checkFunction(name: string, value: unknown): void {
   if (typeof value === 'function' || value === undefined) return;
   throw new TypeError(`${name} must be a function, not ${inspect(value)}`);
 }
 
-export function checkState(state: JobState): void {
-  if (jobStates.includes(state)) return;
-  throw new TypeError(`state must be one of ${jobStates.join(', ')}, not ${inspect(state)}`);
+export function checkState(state: JobState | 'completed'): void {
+  const states = [...jobStates, 'completed'];
+  if (states.includes(state)) return;
+  throw new TypeError(`state must be one of ${states.join(', ')}, not ${inspect(state)}`);
 }
 
 /** Accepts strings, numbers, and objects with their own `toString`. */

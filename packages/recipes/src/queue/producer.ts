@@ -54,12 +54,14 @@ export class Producer {
   readonly #db: ValueSpace;
   readonly #keys: QueueKeys;
   readonly #batcher: TxnBatcher;
+  readonly #storesAddedTime: boolean;
   #fence: Fence | undefined;
   #lastMicros = 0;
 
-  constructor(db: ValueSpace, keys: QueueKeys) {
+  constructor(db: ValueSpace, keys: QueueKeys, storesAddedTime: boolean) {
     this.#db = db;
     this.#keys = keys;
+    this.#storesAddedTime = storesAddedTime;
     const space = new SpaceGuard(db, keys);
     this.#batcher = new TxnBatcher(db, { inFlightMax, admit: (count, putBytes) => space.admit(count, putBytes) });
   }
@@ -81,7 +83,7 @@ export class Producer {
     } = options;
     // JSON has no Infinity.
     const attemptTimeoutMs = options.attemptTimeoutMs && Math.min(options.attemptTimeoutMs, Number.MAX_SAFE_INTEGER);
-    const atMicros = this.#nextMicros() + delayMs * 1_000;
+    const atMicros = this.#nextMicros() + Math.max(delayMs, 0) * 1_000;
     const place = keys.index({ state: delayMs > 0 ? 'delayed' : 'ready', priority, atMicros, id });
     const stored: StoredJob<unknown> = {
       data,
@@ -93,6 +95,7 @@ export class Producer {
       failed: 0,
       traceContext,
       place,
+      addedAtMs: this.#storesAddedTime ? Math.floor(this.#db.clock.wallMs()) : undefined,
     };
     const record = JSON.stringify(stored);
     const conditions = [keys.job(id), keys.dead(id)].map((key) => compare.version(key, '=', 0));

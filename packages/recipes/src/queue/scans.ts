@@ -2,7 +2,7 @@
 import { type CallOptions, type KeyValue, op, type ValueSpace } from '@quorate/client';
 import { endOfPrefix } from '@quorate/client/internal';
 import type { KeyVersion } from './admin-txns.ts';
-import { type JobState, jobStates, type KeyedEntry, type QueueKeys } from './keys.ts';
+import { type JobState, jobStates, type QueueKeys } from './keys.ts';
 import { findOldest } from './oldest-job.ts';
 
 /** A job and the key that puts it in its state. */
@@ -11,7 +11,7 @@ export interface JobEntry extends KeyVersion {
 }
 
 /** The number of keys for each state, and of job records. */
-export type KeyCounts = Readonly<Record<JobState | 'job', number>>;
+export type KeyCounts = Readonly<Record<JobState | 'completed' | 'job', number>>;
 
 export interface ScanRange {
   readonly prefix: string;
@@ -23,7 +23,7 @@ export interface ScanRange {
 
 /** Counts at one revision. */
 export async function countKeys(db: ValueSpace, keys: QueueKeys, call: CallOptions): Promise<KeyCounts> {
-  const groups = [...jobStates, 'job'] as const;
+  const groups = [...jobStates, 'completed', 'job'] as const;
   const success = groups.map((group) => op.get(keys.list(group), { prefix: true, countOnly: true }));
   const { responses } = await db.kv.txn({ success }, call);
   return Object.fromEntries(groups.map((group, i) => [group, responses[i]!.responseRange!.count])) as KeyCounts;
@@ -37,24 +37,6 @@ export async function longestWaitMs(db: ValueSpace, keys: QueueKeys, call: CallO
     return { key: kvs[0]?.key.toString(), more };
   });
   return Math.max(0, nowMs - (oldest?.readyAtMs ?? nowMs));
-}
-
-/** Returns the first ready job, or else the first delayed job if it is due. */
-export async function findClaimable(
-  db: ValueSpace,
-  keys: QueueKeys,
-  call: CallOptions,
-): Promise<KeyedEntry | undefined> {
-  const first = { limit: 1, keysOnly: true };
-  const notDue = keys.index({ state: 'delayed', priority: 0, atMicros: db.clock.wallMs() * 1_000, id: '' });
-  const success = [
-    op.get(keys.list('ready'), { ...first, prefix: true }),
-    op.get(keys.list('delayed'), { ...first, end: notDue }),
-  ];
-  const { responses } = await db.kv.txn({ success }, call);
-  const key = responses.flatMap(({ responseRange }) => responseRange!.kvs)[0]?.key.toString() ?? '';
-  const entry = keys.parseIndex(key);
-  return entry && { ...entry, key };
 }
 
 /** Reads each page at the latest revision, so that a compaction cannot fail a slow scan. */

@@ -5,7 +5,7 @@ import { priorityMax } from './keys.ts';
 export interface JobOptions {
   /** Jobs with a higher priority run first. Ranges from -4999 to 4999; default 0. */
   readonly priority?: number | undefined;
-  /** Milliseconds before the job can run; default 0. */
+  /** Milliseconds before the job can run; default 0. A negative value counts as 0. */
   readonly delayMs?: number | undefined;
   /** Maximum number of attempts, including those interrupted by a worker crash; default 5. */
   readonly attempts?: number | undefined;
@@ -52,6 +52,15 @@ export interface StoredJob<Data> extends Pick<JobOptions, 'attemptTimeoutMs' | '
   readonly traceContext?: Readonly<Record<string, string>> | undefined;
   /** The index key under which the job was last enqueued. */
   readonly place: string;
+  /** When the job was added. Only queues that keep completed jobs store it. */
+  readonly addedAtMs?: number | undefined;
+}
+
+/** The JSON value of a key under `completed/`. Only an invalid record lacks the times. */
+export interface StoredCompletion<Data> extends StoredJob<Data> {
+  readonly result?: unknown;
+  /** When the attempt that completed the job started. */
+  readonly startedAtMs?: number | undefined;
 }
 
 /** The JSON value of `result/ID`. */
@@ -82,6 +91,17 @@ export function decodeJob<Data>(text: string): DecodedJob<Data> {
   const error = { message: invalidRecordMessage, atMs: 0 };
   const stored = { data: text as Data, priority: 0, attempts: 1, backoffMs: 0, failed: 0, error, place: '' };
   return { stored, isValid: false };
+}
+
+/** Returns the value of a key under `active/`. `sequence` makes it unique among a worker's claims. */
+export function encodeClaim(sequence: number, claimedAtMs: number): string {
+  return `${sequence}@${Math.floor(claimedAtMs)}`;
+}
+
+/** Returns when a job was claimed, given the value of its active key. Workers up to 0.12.0 omit that. */
+export function decodeClaimedAtMs(text: string): number | undefined {
+  const [, time] = /^\d+@(\d+)$/.exec(text) ?? [];
+  return time === undefined ? undefined : Number(time);
 }
 
 /** Decodes the value of `progress/ID`. Text that is not JSON is returned as it is. */

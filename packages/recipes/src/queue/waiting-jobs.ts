@@ -79,7 +79,7 @@ export class WaitingJobs<Data> {
   }
 
   restore(job: WaitingJob): void {
-    this.#windowOf(job).insert(job.key, job.revision);
+    this.#windowOf(job).insert(job.key, job.revision, job.failedOn);
   }
 
   /** Removes a job if the store no longer has its index key. */
@@ -96,10 +96,10 @@ export class WaitingJobs<Data> {
   async #promote(jobs: readonly WaitingJob[]): Promise<void> {
     const { keys, store } = this.#context;
     const promote = async (job: WaitingJob): Promise<void> => {
-      const { succeeded, revision } = await store.promote(job);
+      const { succeeded, revision } = await store.promote(job, job.failedOn);
       // The watches may lag, and the next selection must see this job.
       this.#delayed.remove(job.key, revision);
-      if (succeeded) this.#ready.insert(keys.index({ ...job, state: 'ready' }), revision);
+      if (succeeded) this.#ready.insert(keys.index({ ...job, state: 'ready' }), revision, job.failedOn);
     };
     this.#isPromoting = true;
     try {

@@ -36,12 +36,12 @@ export interface WorkerContext<Data> {
   readonly db: ValueSpace;
   readonly keys: QueueKeys;
   readonly store: JobStore<Data>;
-  /** A request fails, the store is full, a handler ignores its timeout, or dead jobs remain. */
-  readonly problems: ProblemReports<'request' | 'space' | 'handler' | 'retention'>;
+  /** A request fails, the store is full, a handler ignores its timeout, or retention fails. */
+  readonly problems: ProblemReports<'request' | 'space' | 'handler' | 'dead' | 'completed' | 'eviction'>;
   readonly attemptCounts: AttemptCounts;
-  readonly retention: Pick<QueueOptions, 'keepDeadMs' | 'keepDeadCount'>;
-  /** Notified when this worker has moved a job to the dead-letter queue. */
-  readonly deaths: Wakeup;
+  readonly retention: Omit<QueueOptions, 'defaultJobOptions'>;
+  /** Notified when this worker has moved a job to the dead-letter queue, or has completed one. */
+  readonly ended: Readonly<Record<'dead' | 'completed', Wakeup>>;
 }
 
 const probeIntervalMs = 1_000;

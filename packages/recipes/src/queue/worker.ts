@@ -12,9 +12,9 @@ import {
   warn,
   within,
 } from '@quorate/client/internal';
-import { enforceRetention } from './dead-retention.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Executor } from './executor.ts';
+import { keepsCompleted } from './history.ts';
 import { Inbox } from './inbox.ts';
 import type { ActiveJob, WorkOptions } from './job.ts';
 import { JobStore } from './job-store.ts';
@@ -22,6 +22,7 @@ import { QueueKeys } from './keys.ts';
 import { parseWorkOptions } from './options.ts';
 import { ProblemReports } from './problem-reports.ts';
 import { Recovery } from './recovery.ts';
+import { startRetention } from './retention.ts';
 import { WorkerRegistry } from './worker-registry.ts';
 import { type WorkerContext, WorkerSession } from './worker-session.ts';
 
@@ -51,10 +52,10 @@ export class Worker<Data> {
     if (typeof handler !== 'function') throw new TypeError('work requires a handler function');
     const options = parseWorkOptions(given);
     for (const { signal } of [this.#closing, this.#halted]) setMaxListeners(0, signal);
-    const store = new JobStore<Data>(db, keys, this.#halted.signal);
+    const store = new JobStore<Data>(db, keys, this.#halted.signal, keepsCompleted(queue.retention));
     const what = `a worker of queue ${keys.name} is impaired`;
     const problems: WorkerContext<Data>['problems'] = new ProblemReports(what, options.onProblem);
-    this.#context = { ...queue, store, problems, deaths: new Wakeup() };
+    this.#context = { ...queue, store, problems, ended: { dead: new Wakeup(), completed: new Wakeup() } };
     this.#executor = new Executor(this.#context, handler, options, this.#closing.signal);
     this.#ttl = options.ttl ?? 10;
     this.#finished = this.#run();
@@ -178,10 +179,11 @@ export class Worker<Data> {
       await registry.follow(signal, wake, () => recovery.noteDeparture());
       if (!session.isFull) context.problems.clear('space');
       context.problems.clear('request');
-      const loops = [dispatcher.run(signal), ...recovery.start(signal)];
-      const { keepDeadMs, keepDeadCount } = context.retention;
-      if ((keepDeadMs ?? keepDeadCount) !== undefined)
-        loops.push(unlessAborted(enforceRetention(context, signal), signal));
+      const loops = [
+        dispatcher.run(signal),
+        ...recovery.start(signal),
+        ...startRetention(context, session, registry, signal),
+      ];
       try {
         await Promise.race(loops);
       } finally {

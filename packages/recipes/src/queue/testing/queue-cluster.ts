@@ -1,5 +1,5 @@
 /** A simulated cluster on virtual time, with a quota, a request size limit and late writes. */
-import { type Client, KvError, type RequestOp, RpcError, StatusCode } from '@quorate/client';
+import { type Client, KvError, type RequestOp, RpcError, StatusCode, type Transaction } from '@quorate/client';
 import { replaceSystem, system } from '@quorate/client/internal';
 import { MiniCluster } from '@quorate/client/testing';
 import { onTestFinished } from 'vitest';
@@ -13,7 +13,7 @@ type Handler<Data> = (job: ActiveJob<Data>) => unknown;
 export interface WorkerProcess<Data> {
   readonly worker: Worker<Data>;
   /** Disconnects the worker, and expires its leases after their TTL. */
-  kill(): void;
+  kill(options?: { readonly expiresAfterMs: number }): void;
 }
 
 export class QueueCluster<Data> extends MiniCluster {
@@ -23,6 +23,7 @@ export class QueueCluster<Data> extends MiniCluster {
   usage: { dbSizeInUse: number; dbSizeLive?: number; dbSizeQuota: number } = { dbSizeInUse: 0, dbSizeQuota: 0 };
   /** Returns a delay if the next transaction fails for its sender but commits that much later. */
   lateByMs: (isWrite: boolean) => number | undefined = () => undefined;
+  onTxn: (request: Transaction) => void = () => {};
   readonly failures: JobFailure<Data>[] = [];
   readonly problems: unknown[] = [];
   readonly db: Client = this.connect();
@@ -38,6 +39,7 @@ export class QueueCluster<Data> extends MiniCluster {
     const { kv, lease } = client;
     const [txn, put, grant] = [kv.txn.bind(kv), kv.put.bind(kv), lease.grant.bind(lease)];
     kv.txn = async (request, call) => {
+      this.onTxn(request);
       const ops = [...(request.success ?? [])];
       this.#checkPuts(putBytesOf(ops));
       const delayMs = ops.every(({ requestRange }) => requestRange) ? undefined : this.lateByMs(ops.some(isWrite));
@@ -66,9 +68,9 @@ export class QueueCluster<Data> extends MiniCluster {
       onProblem: (problem) => this.problems.push(problem),
       ...options,
     });
-    const kill = (): void => {
+    const kill = ({ expiresAfterMs } = { expiresAfterMs: 10_000 }): void => {
       db.close();
-      this.clock.after(10_000, () => {
+      this.clock.after(expiresAfterMs, () => {
         for (const lease of leases) this.endLease(lease);
       });
     };

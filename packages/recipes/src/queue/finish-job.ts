@@ -1,0 +1,55 @@
+/** Completes a job, and stores as much of its result and its history as fits. */
+import type { RequestOp } from '@quorate/client';
+import { errorText, isNoSpace, isTooLarge, warn } from '@quorate/client/internal';
+import type { Claim } from './claim.ts';
+import { type Completion, historyOps, warnOfOmission } from './history.ts';
+import type { FinishResult } from './job-store.ts';
+import type { WorkerContext } from './worker-session.ts';
+
+/** Returns the operations that complete a job, with its result and its history if they are given. */
+export function finishOps<Data>(
+  { keys, store }: WorkerContext<Data>,
+  claim: Claim<Data>,
+  result: { readonly value: unknown } | undefined,
+  completion: Completion | undefined,
+): RequestOp[] {
+  const ops = store.finishOps(claim, result);
+  return completion === undefined ? ops : [...ops, ...historyOps(keys, claim, completion)];
+}
+
+/**
+ * A job completes even if nothing can be stored, because its effects have happened. The history
+ * gives way first, since a caller may be waiting for the result.
+ */
+export async function finishJob<Data>(
+  context: WorkerContext<Data>,
+  claim: Claim<Data>,
+  value: unknown,
+  whole: Completion | undefined,
+): Promise<FinishResult> {
+  const { keys, store } = context;
+  const completions = whole === undefined ? [undefined] : [whole, { ...whole, result: undefined }, undefined];
+  let rejection: { readonly error: unknown } | undefined;
+  for (const result of [{ value }, undefined]) {
+    for (const completion of completions) {
+      let isSerializable = false;
+      try {
+        const ops = finishOps(context, claim, result, completion);
+        isSerializable = true;
+        const outcome = await store.finish(claim, ops);
+        if (rejection === undefined) return outcome;
+        // A write whose response was lost may have preceded the one that was rejected.
+        if (outcome === 'stale') return 'unknown';
+        const { error } = rejection;
+        if (result === undefined)
+          warn(`the result of job ${claim.id} in queue ${keys.name} was not stored: ${errorText(error)}`);
+        if (completion !== whole) warnOfOmission(keys, completion ? 'a result' : 'a completed job', error);
+        return outcome;
+      } catch (error) {
+        if (isSerializable && !isNoSpace(error) && !isTooLarge(error)) throw error;
+        rejection = { error };
+      }
+    }
+  }
+  throw rejection!.error;
+}

@@ -1,0 +1,218 @@
+import { op } from '@quorate/client';
+import { describe, expect, test } from 'vitest';
+import { type ActiveJob, type CompletedJob, Queue, type QueueOptions } from '../queue.ts';
+import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
+
+const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
+
+function setUp(options: QueueOptions = { keepCompletedCount: 100 }) {
+  const cluster = new QueueCluster<unknown>();
+  const { clock, db } = cluster;
+  const queue = new Queue<unknown>(db, 'tasks', options);
+  const work = (handler: (job: ActiveJob<unknown>) => unknown, concurrency = 1) =>
+    queue.work(handler, { concurrency, onFailed() {}, onProblem() {} });
+  const completed = (): Promise<CompletedJob<unknown>[]> => collect(queue.list('completed'));
+  const completedData = async (): Promise<unknown[]> => (await completed()).map(({ data }) => data);
+  const jobKeys = (): string[] => cluster.queueKeys.filter((key) => !/^worker\/|\/offer$/.test(key));
+  return { cluster, clock, db, queue, work, completed, completedData, jobKeys };
+}
+
+describe('a completed job', () => {
+  test('has its data, result, attempts and times', async () => {
+    const { cluster, clock, queue, work, completed } = setUp();
+    const addedAtMs = clock.wallMs();
+    const id = await queue.add({ row: 0 }, { delayMs: 500, priority: 2, backoffMs: 10 });
+    let startedAtMs = 0;
+    work(async (job) => {
+      if (job.attempt === 1) throw new Error('busy');
+      startedAtMs = Math.floor(clock.wallMs());
+      await job.updateData({ row: 1 });
+      Object.assign(job.data as object, { row: 'unstored' });
+      await cluster.sleep(200);
+      return 'sent';
+    });
+    await clock.run(2_000);
+    const job = {
+      ...{ id, state: 'completed', data: { row: 1 }, result: 'sent', priority: 2, attempts: 2, maxAttempts: 5 },
+      ...{ addedAtMs, startedAtMs, finishedAtMs: startedAtMs + 200, readyAtMs: undefined },
+      error: expect.objectContaining({ message: 'busy' }),
+    };
+    expect(await completed()).toEqual([job]);
+    expect(await queue.get(id, { includeCompleted: true })).toEqual(job);
+    expect(await queue.get(id)).toBeUndefined();
+    expect(await queue.counts()).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0, completed: 1 });
+    expect((await queue.readMetrics({})).counts).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
+  });
+
+  test('keeps its time of addition through a snooze, if only its worker has the option', async () => {
+    const { cluster, clock, work, completed } = setUp();
+    const addedAtMs = clock.wallMs();
+    await cluster.queue.add('job');
+    work((job) => clock.wallMs() < addedAtMs + 300 && job.snooze(300));
+    await clock.run(1_000);
+    expect(await completed()).toMatchObject([{ addedAtMs, attempts: 1 }]);
+  });
+
+  test('is recorded by the transaction of its handler', async () => {
+    const { clock, db, queue, work, completed } = setUp();
+    await queue.add('job');
+    work(async (job) => {
+      await db.kv.txn({ compare: [job.isOwner()], success: [op.put('effect', ''), ...job.finishOps('committed')] });
+      return 'returned';
+    });
+    await clock.run(100);
+    expect(await completed()).toMatchObject([{ data: 'job', result: 'committed' }]);
+  });
+
+  test('frees its id, and stays when the id is used again', async () => {
+    const { clock, queue, work, completedData } = setUp({ keepCompletedCount: 2 });
+    const add = (data: string): Promise<string> => queue.add(data, { id: 'a/b-1', ifExists: 'reject' });
+    const latest = async (): Promise<unknown> => (await queue.get('a/b-1', { includeCompleted: true }))?.data;
+    const worker = work(() => {});
+    for (const data of ['first', 'second', 'third']) await Promise.all([add(data), clock.run(2_000)]);
+    expect([await completedData(), await latest()]).toEqual([['third', 'second'], 'third']);
+    await worker.close();
+    await add('waiting');
+    expect(await latest()).toBe('waiting');
+  });
+
+  test('is listed newest first, also within one millisecond and across pages', async () => {
+    const { clock, queue, work, completedData } = setUp();
+    await queue.addAll(range(60));
+    work(() => {});
+    await clock.run(100);
+    expect(await completedData()).toEqual(range(60).reverse());
+    expect(await collect(queue.list('completed', { limit: 2 }))).toMatchObject([{ data: 59 }, { data: 58 }]);
+  });
+
+  test.each([
+    ['is not JSON', 1n],
+    ['is too large', 'x'.repeat(60_000)],
+  ])('is kept without a result that %s', async (_, result) => {
+    const warnings = captureWarnings();
+    const { clock, queue, work, completed } = setUp();
+    await queue.addAll(['a', 'b']);
+    work(() => result);
+    await clock.run(100);
+    expect(await completed()).toMatchObject([
+      { data: 'b', result: undefined },
+      { data: 'a', result: undefined },
+    ]);
+    expect(warnings).toEqual([expect.stringContaining('the history of queue tasks is missing a result')]);
+  });
+
+  test('does not displace the result that a caller waits for', async () => {
+    const warnings = captureWarnings();
+    const { cluster, queue, work, completed } = setUp();
+    const large = 'x'.repeat(30_000);
+    const id = await queue.add(large, { keepResultMs: 60_000 });
+    work(() => large);
+    expect(await cluster.settle(queue.result(id))).toBe(large);
+    expect([await completed(), warnings]).toEqual([[], [expect.stringContaining('is missing a completed job')]]);
+  });
+
+  test.each([{}, { keepCompletedCount: 0 }, { keepCompletedMs: 0 }])('leaves no trace with %o', async (options) => {
+    const { clock, queue, work, jobKeys } = setUp(options);
+    await queue.add('job');
+    work(() => 'result');
+    await clock.run(10);
+    expect(jobKeys()).toEqual([]);
+    expect(await queue.counts()).toStrictEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
+  });
+});
+
+describe('the history', () => {
+  test('keeps the newest jobs up to its count', async () => {
+    const { clock, queue, work, completedData, jobKeys } = setUp({ keepCompletedCount: 3 });
+    await queue.addAll(range(10));
+    work(() => {});
+    await clock.run(1_100);
+    expect([await completedData(), jobKeys().length]).toEqual([[9, 8, 7], 2 * 3]);
+  });
+
+  test.each([undefined, 100])('keeps jobs for their time, with a count of %s', async (keepCompletedCount) => {
+    const { clock, queue, work, completedData, jobKeys } = setUp({ keepCompletedMs: 5_000, keepCompletedCount });
+    work(() => {});
+    for (const data of ['old', 'new']) await Promise.all([queue.add(data), clock.run(4_900)]);
+    await Promise.all([queue.add('newest'), clock.run(10)]);
+    expect(await completedData()).toEqual(['newest', 'new']);
+    await clock.run(11_000);
+    expect(jobKeys()).toEqual([]);
+  });
+
+  test('is cleared only by name, also in a full store', async () => {
+    const { cluster, clock, queue, work, jobKeys } = setUp();
+    await queue.addAll(range(3), { optionsFor: (job) => ({ id: `${job}` }) });
+    work(() => {});
+    await clock.run(10);
+    await Promise.all([queue.add(3, { id: '0' }), clock.run(10)]);
+    cluster.isFull = true;
+    expect([await queue.clear(), await queue.clear({ state: 'completed' }), jobKeys()]).toEqual([0, 4, []]);
+  });
+
+  test.each(['returns', 'commits finishOps'])('lets a full store drain if the handler %s', async (how) => {
+    captureWarnings();
+    const { cluster, clock, db, queue, work } = setUp();
+    await queue.addAll(range(5));
+    work(async (job) => {
+      cluster.isFull ||= job.data === 1;
+      if (how !== 'returns') await db.kv.txn({ compare: [job.isOwner()], success: job.finishOps() });
+    });
+    await clock.run(60_000);
+    expect(await queue.counts()).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0, completed: 1 });
+  });
+
+  test.each([1, 4])('gives way, oldest first, to the jobs of %i workers that need its space', async (workers) => {
+    const { cluster, clock, db, queue, work, completedData } = setUp();
+    const handler = async ({ data }: ActiveJob<unknown>): Promise<void> => {
+      if (data === 'put') await db.kv.put('effect', '');
+    };
+    work(handler);
+    await Promise.all([queue.addAll(range(20)), clock.run(100)]);
+    await queue.addAll(Array(workers).fill('put'), { delayMs: 5_000 });
+    for (const _ of range(workers - 1)) {
+      work(handler);
+      await clock.run(700);
+    }
+    cluster.isFull = true;
+    for (let i = 0; i < 100 && (await queue.counts()).completed! > 16; i++) await clock.run(500);
+    cluster.isFull = false;
+    await clock.run(30_000);
+    expect(await completedData()).toEqual([...Array(workers).fill('put'), ...range(20).slice(4).reverse()]);
+  });
+});
+
+describe('a delay that has passed', () => {
+  test('adds a ready job behind the earlier ones, and snoozes without a delay', async () => {
+    const { clock, queue, work, completedData } = setUp();
+    await queue.add('first');
+    await queue.add('late', { delayMs: -60_000 });
+    expect(await queue.counts()).toMatchObject({ ready: 2, delayed: 0 });
+    const tokens: number[] = [];
+    work((job) => tokens.push(job.token) === 1 && job.snooze(-5));
+    await clock.run(10);
+    expect([tokens.length, (await completedData()).sort()]).toEqual([3, ['first', 'late']]);
+  });
+});
+
+describe('a snooze', () => {
+  type Cursor = { page: number };
+  const warning = [expect.stringContaining('store it with job.updateData')];
+
+  test.each<[string, (job: ActiveJob<Cursor>) => unknown, unknown[]]>([
+    ['warns once of changed data', (job) => job.data.page++, warning],
+    ['warns once of data that is no longer JSON', (job) => Object.assign(job.data, { page: 1n }), warning],
+    ['is quiet after updateData', (job) => job.updateData({ page: job.data.page + 1 }), []],
+    ['is quiet without a change', () => {}, []],
+  ])('%s', async (_, change, expected) => {
+    const warnings = captureWarnings();
+    const cluster = new QueueCluster<Cursor>();
+    await cluster.queue.add({ page: 1 });
+    cluster.work(async (job) => {
+      await change(job);
+      job.snooze(10);
+    });
+    await cluster.clock.run(50);
+    expect(warnings).toEqual(expected);
+  });
+});
