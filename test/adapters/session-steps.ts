@@ -51,13 +51,13 @@ export const visit: fc.Arbitrary<Visit> = fc.record({
 
 /**
  * Waits at least `ms`, and then until no session of the reference store has expired so recently
- * that ours may still keep it: for 10% of its TTL, plus the rounding to whole seconds.
+ * that ours may still keep it, which is for 5% of its TTL.
  */
 export function waitOutSlack(cluster: TimedCluster, ms: number, sessions: Iterable<string>): void {
   cluster.wait(ms);
   const cookies = [...sessions].map((text): StoredCookie => JSON.parse(text).cookie);
   const expiries = cookies.flatMap(({ expires, originalMaxAge }) =>
-    expires ? [{ atMs: Date.parse(expires), slackMs: originalMaxAge! * 0.1 + 2_000 }] : [],
+    expires ? [{ atMs: Date.parse(expires), slackMs: originalMaxAge! * 0.05 }] : [],
   );
   for (const { atMs, slackMs } of expiries.sort((a, b) => a.atMs - b.atMs))
     if (atMs <= Date.now()) cluster.wait(Math.max(0, atMs + slackMs - Date.now()));

@@ -41,6 +41,7 @@ export type { Contender } from './locks/session.ts';
 export { cleanupWaitMs } from './locks/with-lock.ts';
 export { KeyServices, Services } from './services.ts';
 export { type KeyCopy, LiveRange } from './space/live-range.ts';
+export { pagesOf } from './space/mirror.ts';
 export { isCompacted, type RangeConsumer, RangeFollower, syncPollMs } from './space/range-follower.ts';
 export { type BatchedTxnResult, TxnBatcher } from './space/txn-batcher.ts';
 export type {
@@ -56,6 +57,6 @@ export { type ChannelConnection, type ConnectionEvents, Http2Channel } from './t
 export { ReadAhead } from './transport/read-ahead.ts';
 export { defaultTransport, ownerChannel } from './transport/transport.ts';
 export { putMany } from './values/put-many.ts';
-export { jsonCodec } from './values/value-codec.ts';
+export { jsonCodec, readValue } from './values/value-codec.ts';
 export { ValueUpdates } from './values/value-updates.ts';
 export { Watches } from './watches/watch-streams.ts';

@@ -172,7 +172,10 @@ export class Cache<Value = unknown> {
     this.#invalidate(key, await this.#stored.put(key, value, ttl, limits));
   }
 
-  /** Invalidates an entry, including one that is being loaded. Returns whether it existed. */
+  /**
+   * Invalidates an entry, including one that is being loaded. Returns whether it existed and had not
+   * expired, which is true for only one of several concurrent calls.
+   */
   delete(key: CacheKey, limits?: Limits): Promise<boolean>;
   /** Accepts the arguments of a collection's callback: `keys.forEach(cache.delete, cache)`. */
   delete(key: CacheKey, index: unknown, keys: Iterable<unknown>): Promise<boolean>;

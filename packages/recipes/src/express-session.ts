@@ -14,8 +14,8 @@ export type { SessionStoreOptions };
 
 /**
  * Stores the sessions of `express-session` for all processes. A session expires with its cookie, or
- * up to 10% later. A request that does not change the session writes only after 5% of its TTL has
- * passed.
+ * up to 5% of its TTL later, even if the cluster was down. A request that does not change the
+ * session writes only after those 5% have passed.
  *
  * @example
  * ```ts

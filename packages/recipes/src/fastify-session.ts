@@ -14,7 +14,7 @@ export type { SessionStoreOptions };
 
 /**
  * Stores the sessions of `@fastify/session` for all processes. A session expires with its cookie,
- * or up to 10% later.
+ * or up to 5% of its TTL later, even if the cluster was down.
  *
  * @example
  * ```ts

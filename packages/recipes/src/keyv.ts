@@ -74,8 +74,9 @@ export class KeyvStore extends EventEmitter {
   }
 
   /**
-   * Writes a serialized value. `ttl` is in milliseconds; Keyv itself enforces the exact expiry. A
-   * negative `ttl` deletes the key, and with 0 or `Infinity` it never expires.
+   * Writes a serialized value. `ttl` is in milliseconds; Keyv itself enforces the exact expiry,
+   * unless its option `checkExpired` is false. A negative `ttl` deletes the key, and with 0 or
+   * `Infinity` it never expires.
    */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
     if (typeof value !== 'string')

@@ -5,17 +5,20 @@
  */
 
 import { inspect } from 'node:util';
-import { ClosedError, EventType, type PutValueOptions, type ValueSpace } from '@quorate/client';
-import { callListener, type OptionTable, parseStrictOptions, valuesOnly } from '@quorate/client/internal';
+import { ClosedError, EventType, type ValueSpace } from '@quorate/client';
+import { callListener, type OptionTable, parseStrictOptions } from '@quorate/client/internal';
 import type { Driver, TransactionOptions, Unwatch, WatchCallback } from 'unstorage';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
-import { deletePrefix } from './shared/delete-prefix.ts';
 import { ttlMax } from './shared/lease-ttl.ts';
+import { StoredItems } from './unstorage/stored-items.ts';
 
 /** Options of the driver. */
 export interface QuorateDriverOptions {
-  /** Items are stored under the key prefix `BASE/`. Default: `unstorage`. */
+  /**
+   * Items are stored under the key prefix `BASE/`, and their deadlines under `BASE~deadline/`.
+   * Default: `unstorage`.
+   */
   readonly base?: string;
   /** TTL in seconds for items that are written without one. Default: no expiry. */
   readonly ttl?: number;
@@ -25,7 +28,7 @@ const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'numbe
 
 /**
  * Stores the items of an `unstorage` for all processes. Its `watch` reports changes from every
- * process.
+ * process. An item is not returned after its TTL, even if the cluster was down during that time.
  *
  * @example
  * ```ts
@@ -36,33 +39,26 @@ const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'numbe
 export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}): Driver {
   checkSpace('a driver', db);
   const parsed = parseStrictOptions('a driver', options, optionNames);
-  const prefix = `${parsed.base ?? 'unstorage'}/`;
+  const items = new StoredItems(db, parsed.base ?? 'unstorage');
   const disposed = new AbortController();
   // Batch writes may pass no options, and the others may include those of other drivers.
-  const limits = (item: TransactionOptions | undefined): PutValueOptions => {
+  const ttlOf = (item: TransactionOptions | undefined): number | undefined => {
     const { ttl = parsed.ttl } = parseStrictOptions('setItem', { ttl: zeroIfNaN(item?.['ttl']) }, optionNames);
-    return ttl && ttl <= ttlMax ? { ttl } : {};
+    return ttl && ttl <= ttlMax ? ttl : undefined;
   };
   return {
     name: 'quorate',
     flags: { ttl: true },
     options: { ...parsed },
-    hasItem: async (key) => (await db.kv.get(prefix + key, { countOnly: true }, valuesOnly())).count > 0,
-    getItem: async (key) => (await db.text.get(prefix + key)) ?? null,
-    getItemRaw: async (key) => (await db.bytes.get(prefix + key)) ?? null,
-    setItem: (key, value, item) => db.text.put(prefix + key, value, limits(item)),
-    setItemRaw: async (key, value, item) => db.bytes.put(prefix + key, bytesOf(value), limits(item)),
-    removeItem: async (key) => {
-      await db.text.delete(prefix + key);
-    },
-    getKeys: async (base = '') => {
-      const { kvs } = await db.kv.get(prefix + base, { prefix: true, keysOnly: true });
-      return kvs.map(({ key }) => key.toString().slice(prefix.length));
-    },
-    clear: async (base = '') => {
-      await deletePrefix(db, prefix + base);
-    },
-    watch: (callback) => watchItems(db, prefix, disposed.signal, callback),
+    hasItem: (key) => items.has(key),
+    getItem: async (key) => (await items.get(key))?.toString() ?? null,
+    getItemRaw: async (key) => (await items.get(key)) ?? null,
+    setItem: (key, value, item) => items.put(key, value, ttlOf(item)),
+    setItemRaw: async (key, value, item) => items.put(key, bytesOf(value), ttlOf(item)),
+    removeItem: (key) => items.delete(key),
+    getKeys: (base = '') => items.keys(base),
+    clear: (base = '') => items.clear(base),
+    watch: (callback) => watchItems(db, items, disposed.signal, callback),
     dispose: () => disposed.abort(),
   };
 }
@@ -76,18 +72,23 @@ function bytesOf(value: unknown): Uint8Array {
 }
 
 /** Resolves once the watch is established. */
-function watchItems(db: ValueSpace, prefix: string, disposed: AbortSignal, callback: WatchCallback): Promise<Unwatch> {
+function watchItems(
+  db: ValueSpace,
+  items: StoredItems,
+  disposed: AbortSignal,
+  callback: WatchCallback,
+): Promise<Unwatch> {
   const ended = new AbortController();
   return new Promise((resolve, reject) => {
     let isBegun = false;
-    const following = followChanges(db, prefix, AbortSignal.any([disposed, ended.signal]), {
+    const following = followChanges(db, items.prefix, AbortSignal.any([disposed, ended.signal]), {
       begin: () => {
         isBegun = true;
         resolve(() => ended.abort());
       },
       change: ({ type, kv }) => {
         const event = type === EventType.DELETE ? 'remove' : 'update';
-        callListener(callback, event, kv.key.toString().slice(prefix.length));
+        callListener(callback, event, items.nameOf(kv));
       },
       problem: (error) => {
         if (!isBegun) ended.abort();

@@ -3,7 +3,7 @@
 /** The JSON value of an entry's key. */
 export interface Entry<Value> {
   readonly value: Value;
-  /** Unix time in milliseconds. The key's lease may expire later: a leader change restarts it. */
+  /** Unix time in milliseconds. The key's lease may expire much later. */
   readonly expires: number;
 }
 

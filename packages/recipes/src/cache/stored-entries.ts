@@ -5,6 +5,7 @@
  */
 import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
 import { isTransient, valuesOnly, withTtlLeases } from '@quorate/client/internal';
+import { isExpired } from '../shared/deadline.ts';
 import { type Claim, isHeld, releaseClaim, takeClaim } from './claims.ts';
 import { type Entry, type Found, offlineRevision, unstoredRevision } from './entry.ts';
 
@@ -42,7 +43,7 @@ export class StoredEntries<Value> {
   }
 
   isFresh({ entry }: Found<Value>): boolean {
-    return this.#db.clock.wallMs() < entry.expires;
+    return !isExpired(this.#db.clock, entry.expires);
   }
 
   /**
@@ -80,10 +81,13 @@ export class StoredEntries<Value> {
     return this.#write(key, this.#textOf(value, ttl), ttl, limits);
   }
 
+  /** An entry that had expired does not count as deleted. */
   async delete(key: string, limits: Limits): Promise<{ readonly revision: number; readonly isDeleted: boolean }> {
-    const success = [op.delete(this.#valueKey(key)), op.delete(this.#claimKey(key))];
+    const success = [op.delete(this.#valueKey(key), { prevKv: true }), op.delete(this.#claimKey(key))];
     const { header, responses } = await this.#db.kv.txn({ success }, limits);
-    return { revision: header.revision, isDeleted: responses[0]?.responseDeleteRange?.deleted === 1 };
+    const deleted = responses[0]?.responseDeleteRange?.prevKvs[0];
+    const isDeleted = deleted !== undefined && !isExpired(this.#db.clock, this.parse(deleted)?.entry.expires);
+    return { revision: header.revision, isDeleted };
   }
 
   /** Maps a key of the cluster back to its cache key, and tells claims from entries. */

@@ -3,36 +3,51 @@
  *
  * | key | value |
  * |---|---|
- * | `session/ID` | the session as JSON, or the tombstone `null` after a logout |
+ * | `session/ID` | the session as JSON with its deadline, or the tombstone `null` after a logout |
  * | `session-user/USER/ID` | empty, or `ended` after `endSessionsOf`; expires with the session |
  *
  * A request that started before a logout may store its session afterwards. Every write therefore
  * checks for the tombstone and for `ended`. Earlier releases read the tombstone as no session.
  *
- * The lease decides when a session expires. The date in its stored cookie can be earlier: `touch`
- * skips some writes, and releases before 0.12.0 renew only the lease. A past date therefore
- * destroys a session only if the application assigned it.
+ * The deadline decides when a session expires, or the lease if an earlier release wrote it last. The
+ * date in its stored cookie can be earlier: `touch` skips some writes, and releases before 0.12.0
+ * renew only the lease. A past date therefore destroys a session only if the application assigned it.
  */
 
 import { inspect } from 'node:util';
-import { type CallOptions, compare, KvError, type Limits, op, type RequestOp, type ValueSpace } from '@quorate/client';
+import {
+  type CallOptions,
+  type Compare,
+  compare,
+  type KeyValue,
+  KvError,
+  type Limits,
+  op,
+  type RequestOp,
+  type ValueSpace,
+} from '@quorate/client';
 import {
   callNames,
   checkTtl,
+  jsonCodec,
   limitNames,
   type OptionTable,
+  pagesOf,
   parseOptions,
   parseStrictOptions,
   putMany,
+  readValue,
   valuesOnly,
   warnOfMilliseconds,
   within,
   withTtlLeases,
 } from '@quorate/client/internal';
 import { checkSpace } from '../shared/check-space.ts';
+import { isExpired } from '../shared/deadline.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
 import { ttlMax } from '../shared/lease-ttl.ts';
 import { expiryMsOf, isRenewedByResponse, maxAgeOf, settingsOf, type WithCookie } from './session-cookie.ts';
+import { deadlineOf, jsonOf, withDeadline } from './session-deadline.ts';
 import { generationOf, hasGeneration, withGenerationFirst } from './session-generation.ts';
 
 /** Identifies a user. A number is the same user as its decimal text. */
@@ -60,6 +75,10 @@ interface Write {
   readonly ttl: number;
   /** The TTL plus the time for which `touch` may skip its write. */
   readonly leaseTtl: number;
+  /** Unix time at which the cookie or the idle timeout expires. */
+  readonly dueMs: number;
+  /** `dueMs` plus the time for which `touch` may skip its write. */
+  readonly deadlineMs: number;
   readonly settings: string;
   readonly atMs: number;
 }
@@ -73,6 +92,7 @@ const optionNames: OptionTable<SessionStoreOptions> = {
 const prefix = 'session/';
 const userPrefix = 'session-user/';
 const tombstone = 'null';
+const tombstoneBytes = Buffer.from(tombstone);
 const tombstoneTtl = 86_400;
 const ended = 'ended';
 const ttlDefault = 86_400;
@@ -81,8 +101,9 @@ const ttlDefault = 86_400;
  */
 const touchSlack = 0.05;
 const lastWritesMax = 10_000;
-/** Only a write that changes the generation, or is not a `compareAndSet`, causes a conflict. */
-const compareAttemptsMax = 20;
+/** Bounds the retries of a conditional write. Concurrent calls of one method do not exhaust them. */
+const attemptsMax = 20;
+const pageKeys = 1_000;
 
 export class SessionRecords {
   readonly #db: ValueSpace;
@@ -108,7 +129,8 @@ export class SessionRecords {
   }
 
   async get<Session extends WithCookie>(id: string): Promise<Session | undefined> {
-    const session = (await this.#db.json.get<Session | null>(prefix + id, this.#call)) ?? undefined;
+    const stored = await this.#read(id);
+    const session = stored && sessionOf<Session>(stored);
     const last = this.#lastWrites.get(id);
     // Another process has changed the cookie, so the last write of this one no longer counts.
     if (session && last && last.settings !== settingsOf(session)) this.#lastWrites.delete(id);
@@ -132,7 +154,7 @@ export class SessionRecords {
     // Comparing the value of a missing key is false, so the write goes into the failure branch.
     const isDestroyed = [compare.value(key, '=', tombstone)];
     await this.#txn(write.leaseTtl, false, (lease) => {
-      const put = op.put(key, text, { lease });
+      const put = op.put(key, withDeadline(text, write.deadlineMs, lease), { lease });
       if (userKey === undefined) return { compare: isDestroyed, failure: [put] };
       const isEnded = [compare.value(userKey, '=', ended)];
       const puts = [put, op.put(userKey, '', { lease })];
@@ -143,35 +165,38 @@ export class SessionRecords {
 
   /** Replaces a session if it exists and has this generation. Returns whether it did. */
   async compareAndSet(id: string, generation: string, session: WithCookie): Promise<boolean> {
-    const { ttl, leaseTtl } = this.#writeOf(session);
+    const { ttl, leaseTtl, deadlineMs } = this.#writeOf(session);
     const [key, text, expiryMs] = [prefix + id, withGenerationFirst(session), expiryMsOf(session)];
     const userKey = this.#userKeyOf(id, session);
     const puts = (lease: bigint): RequestOp[] => [
-      op.put(key, text, { lease }),
+      op.put(key, withDeadline(text, deadlineMs, lease), { lease }),
       ...(userKey === undefined ? [] : [op.put(userKey, '', { lease })]),
     ];
-    for (let attempt = 0; attempt < compareAttemptsMax; attempt++) {
-      const [stored] = (await this.#db.kv.get(key, {}, valuesOnly(this.#call))).kvs;
-      const storedText = stored?.value.toString() ?? tombstone;
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const stored = await this.#read(id);
+      if (stored === undefined) return false;
       // A transaction that was resent may have conflicted with itself.
-      if (attempt > 0 && storedText === text) return true;
-      const fields: WithCookie | null = JSON.parse(storedText);
-      if (stored === undefined || fields === null || generationOf(fields, id) !== generation) return false;
+      if (attempt > 0 && jsonOf(stored) === text) return true;
+      const fields = sessionOf(stored);
+      if (generationOf(fields, id) !== generation) return false;
       const guards = hasGeneration(stored, generation);
       // As in `set`, a past date ends the session only if the application assigned it.
-      const pastDue = expiryMsOf(fields) === expiryMs ? op.put(key, text, { ignoreLease: true }) : op.delete(key);
+      const pastDue = (): TxnRequest =>
+        expiryMsOf(fields) === expiryMs
+          ? keepingExpiry(stored, text, guards)
+          : { compare: guards, success: [op.delete(key)] };
       const isWritten =
         ttl > 0
           ? await this.#txn(leaseTtl, true, (lease) => ({ compare: guards, success: puts(lease) }))
-          : (await this.#db.kv.txn({ compare: guards, success: [pastDue] }, this.#call)).succeeded;
+          : (await this.#db.kv.txn(pastDue(), this.#call)).succeeded;
       if (isWritten) return true;
     }
-    throw new Error(`a session was not stored, because it changed concurrently in ${compareAttemptsMax} attempts`);
+    throw conflictError();
   }
 
   /**
-   * Stores the cookie of a session and resets its TTL, if it exists. The other fields stay as they
-   * are stored, because a concurrent request may have changed them.
+   * Stores the cookie of a session and resets its TTL, unless it has expired. The other fields stay
+   * as they are stored, because a concurrent request may have changed them.
    */
   async touch(id: string, session: WithCookie): Promise<void> {
     const write = this.#writeOf(session);
@@ -179,28 +204,38 @@ export class SessionRecords {
     // With a positive `maxAge`, only this response is late, and other requests may have renewed the session.
     if (write.ttl <= 0) return (maxAge ?? 1) > 0 ? undefined : this.delete(id);
     if (isRedundant(write, this.#lastWrites.get(id))) return;
-    const key = prefix + id;
     const userKey = this.#userKeyOf(id, session);
     const cookie: unknown = JSON.parse(JSON.stringify(session.cookie));
-    const [stored] = (await this.#db.kv.get(key, {}, valuesOnly(this.#call))).kvs;
-    const fields: WithCookie | null = JSON.parse(stored?.value.toString() ?? tombstone);
-    if (stored === undefined || fields === null) return;
+    const stored = await this.#read(id);
+    if (stored === undefined) return;
+    const fields = sessionOf(stored);
     // A concurrent request has changed `maxAge`, as for "remember me", and this one has not.
     const known = this.#knownMaxAges.get(session);
     if (known !== undefined && known.maxAge === maxAge && maxAgeOf(fields) !== maxAge) return;
-    const isTouched = await this.#txn(write.leaseTtl, true, (lease) => ({
-      compare: [compare.value(key, '!=', tombstone)],
-      success: [
-        op.txn({
-          compare: [compare.modRevision(key, '=', stored.modRevision)],
-          success: [op.put(key, JSON.stringify({ ...fields, cookie }), { lease })],
-          // A write since the read has stored a cookie that is as recent as this one.
-          failure: [op.put(key, '', { lease, ignoreValue: true })],
-        }),
-        ...(userKey === undefined ? [] : [op.put(userKey, '', { lease })]),
-      ],
-    }));
-    if (isTouched) this.#recordWrite(id, write);
+    const text = JSON.stringify({ ...fields, cookie });
+    await withTtlLeases(this.#db, new Set([write.leaseTtl]), this.#call, async (leases) => {
+      const lease = leases.get(write.leaseTtl)!;
+      let [current, json] = [stored, text];
+      for (let attempt = 0; attempt < attemptsMax; attempt++) {
+        const request = {
+          compare: [compare.modRevision(stored.key, '=', current.modRevision)],
+          success: [
+            op.put(stored.key, withDeadline(json, write.deadlineMs, lease), { lease }),
+            ...(userKey === undefined ? [] : [op.put(userKey, '', { lease })]),
+          ],
+        };
+        if ((await this.#db.kv.txn(request, this.#call)).succeeded) {
+          this.#recordWrite(id, write);
+          return true;
+        }
+        const newer = await this.#read(id);
+        // The conflicting write may be an earlier attempt of a resent transaction, which needs the lease.
+        if (newer === undefined || (deadlineOf(newer) ?? 0) >= write.dueMs) return this.#call.retry === 'always';
+        // A write since the read has stored a cookie that is as recent as this one.
+        [current, json] = [newer, jsonOf(newer)];
+      }
+      throw conflictError();
+    });
   }
 
   /** Replaces a session with a tombstone. */
@@ -219,7 +254,7 @@ export class SessionRecords {
     }
   }
 
-  /** Destroys the stored sessions of a user. Returns their number. */
+  /** Destroys the stored sessions of a user. Returns the number of those that had not expired. */
   async endSessionsOf(user: UserId, options: Limits = {}): Promise<number> {
     if (this.#userOf === undefined)
       throw new TypeError('endSessionsOf needs the option userOf, which returns the user of a session');
@@ -231,10 +266,14 @@ export class SessionRecords {
       return putMany(this.#db.text.scan(userKeys, call), async ([userKey, state]) => {
         if (state === ended) return;
         const key = prefix + userKey.slice(userKeys.length);
-        const deleteSession = op.txn({ compare: [compare.value(key, '!=', tombstone)], success: [op.delete(key)] });
+        const deleteSession = op.txn({
+          compare: [compare.value(key, '!=', tombstone)],
+          success: [op.delete(key, { prevKv: true })],
+        });
         const success = [deleteSession, op.put(userKey, ended, { ignoreLease: true })];
         const { responses } = await this.#db.kv.txn({ compare: [compare.version(userKey, '>', 0)], success }, call);
-        if (responses[0]?.responseTxn?.succeeded) count += 1;
+        const deleted = responses[0]?.responseTxn?.responses[0]?.responseDeleteRange?.prevKvs[0];
+        if (deleted !== undefined && this.#isLive(deleted)) count += 1;
       });
     });
     return count;
@@ -242,14 +281,14 @@ export class SessionRecords {
 
   async all<Session extends WithCookie>(): Promise<Map<string, Session>> {
     const sessions = new Map<string, Session>();
-    for await (const [key, session] of this.#db.json.scan<Session | null>(prefix, this.#call))
-      if (session !== null) sessions.set(key.slice(prefix.length), session);
+    for await (const stored of this.#scan())
+      sessions.set(stored.key.toString().slice(prefix.length), sessionOf<Session>(stored));
     return sessions;
   }
 
   async count(): Promise<number> {
     let count = 0;
-    for await (const [, text] of this.#db.text.scan(prefix, this.#call)) if (text !== tombstone) count += 1;
+    for await (const _ of this.#scan()) count += 1;
     return count;
   }
 
@@ -259,31 +298,53 @@ export class SessionRecords {
     if (this.#userOf !== undefined) await deletePrefix(this.#db, userPrefix, this.#call);
   }
 
+  /** Returns the key of a session, unless it was destroyed or has expired. */
+  async #read(id: string): Promise<KeyValue | undefined> {
+    const { kvs } = await this.#db.kv.get(prefix + id, undefined, valuesOnly(this.#call));
+    return kvs.find((stored) => this.#isLive(stored));
+  }
+
+  async *#scan(): AsyncGenerator<KeyValue, void, undefined> {
+    for await (const { kvs } of pagesOf(this.#db, { prefix: Buffer.from(prefix), revision: 0, pageKeys }, this.#call))
+      yield* kvs.filter((stored) => this.#isLive(stored));
+  }
+
+  #isLive(stored: KeyValue): boolean {
+    return !stored.value.equals(tombstoneBytes) && !isExpired(this.#db.clock, deadlineOf(stored));
+  }
+
   /**
    * Handles a `set` whose cookie date has passed. Unless the application assigned that date, the
-   * session keeps its lease, so the write neither ends, extends nor revives it. The next `touch`
-   * indexes its user.
+   * session keeps its deadline and lease, so the write neither ends, extends nor revives it. The next
+   * `touch` indexes its user.
    */
   async #setPastDue(id: string, session: WithCookie): Promise<void> {
-    const [key, text, expiryMs] = [prefix + id, JSON.stringify(session), expiryMsOf(session)];
-    if (!isRenewedByResponse(session)) {
-      const stored = await this.get(id);
-      if (stored === undefined || expiryMsOf(stored) !== expiryMs) return this.delete(id);
-    }
+    const [text, expiryMs] = [JSON.stringify(session), expiryMsOf(session)];
+    const isRenewed = isRenewedByResponse(session);
+    let stored = await this.#read(id);
+    if (!isRenewed && (stored === undefined || expiryMsOf(sessionOf(stored)) !== expiryMs)) return this.delete(id);
     this.#lastWrites.delete(id);
-    const success = [op.put(key, text, { ignoreLease: true })];
-    await this.#db.kv.txn({ compare: [compare.value(key, '!=', tombstone)], success }, this.#call);
+    for (let attempt = 0; stored !== undefined; attempt++) {
+      if (attempt === attemptsMax) throw conflictError();
+      const request = keepingExpiry(stored, text, [compare.value(stored.key, '!=', tombstone)]);
+      if ((await this.#db.kv.txn(request, this.#call)).succeeded) return;
+      stored = await this.#read(id);
+    }
   }
 
   /**
    * Runs a transaction under a lease of `ttl` seconds. `writesOn` is the outcome of the comparison
    * whose branch uses the lease. Returns whether that branch ran.
    */
-  #txn(ttl: number, writesOn: boolean, request: (lease: bigint) => TxnRequest): Promise<boolean> {
-    return withTtlLeases(this.#db, new Set([ttl]), this.#call, async (leases) => {
+  async #txn(ttl: number, writesOn: boolean, request: (lease: bigint) => TxnRequest): Promise<boolean> {
+    let isWritten = false;
+    await withTtlLeases(this.#db, new Set([ttl]), this.#call, async (leases) => {
       const { succeeded } = await this.#db.kv.txn(request(leases.get(ttl)!), this.#call);
-      return succeeded === writesOn;
+      isWritten = succeeded === writesOn;
+      // A resent transaction may have failed on its own first attempt, whose key needs the lease.
+      return isWritten || (writesOn && this.#call.retry === 'always');
     });
+    return isWritten;
   }
 
   /** Returns undefined for an anonymous session. */
@@ -294,11 +355,16 @@ export class SessionRecords {
 
   #writeOf(session: WithCookie): Write {
     const expiryMs = expiryMsOf(session);
+    // Cookies are dated by `Date`, and deadlines by the client's clock, which tests can replace.
+    const leftMs = expiryMs === undefined ? this.#ttl * 1_000 : expiryMs - Date.now();
+    const atMs = this.#db.clock.wallMs();
     // Rounds to whole seconds, so that sessions with the same `maxAge` get the same TTL.
-    const ttl = expiryMs === undefined ? this.#ttl : Math.ceil((expiryMs - Date.now()) / 1_000);
+    const ttl = expiryMs === undefined ? this.#ttl : Math.ceil(leftMs / 1_000);
     const slack = touchSlack * Math.max(ttl, maxAgeOf(session) ?? 0);
     const leaseTtl = Math.min(ttl + slack, ttlMax);
-    return { ttl, leaseTtl, settings: settingsOf(session), atMs: this.#db.clock.wallMs() };
+    const after = (ms: number): number => Math.ceil(atMs + Math.min(ms, ttlMax * 1_000));
+    const [dueMs, deadlineMs] = [after(leftMs), after(leftMs + slack * 1_000)];
+    return { ttl, leaseTtl, dueMs, deadlineMs, settings: settingsOf(session), atMs };
   }
 
   #recordWrite(id: string, write: Write): void {
@@ -310,9 +376,27 @@ export class SessionRecords {
   }
 }
 
-/** Returns true if the last write has the same effect, except for the slack of its lease. */
-function isRedundant({ ttl, settings, atMs }: Write, last: Write | undefined): boolean {
-  return last?.ttl === ttl && last.settings === settings && Math.abs(atMs - last.atMs) < ttl * touchSlack * 1_000;
+function sessionOf<Session extends WithCookie = WithCookie>(stored: KeyValue): Session {
+  return readValue(jsonCodec, stored) as Session;
+}
+
+/** Returns a transaction that replaces the JSON of a session, and fails if it has moved to another lease. */
+function keepingExpiry(stored: KeyValue, json: string, guards: readonly Compare[]): TxnRequest {
+  const { key, lease } = stored;
+  return {
+    compare: [...guards, compare.lease(key, '=', lease)],
+    success: [op.put(key, withDeadline(json, deadlineOf(stored), lease), { ignoreLease: true })],
+  };
+}
+
+function conflictError(): Error {
+  return new Error(`a session was not stored, because it changed concurrently in ${attemptsMax} attempts`);
+}
+
+/** Returns true if the last write has the same effect, except for the slack of its deadline. */
+function isRedundant({ ttl, settings, atMs, dueMs }: Write, last: Write | undefined): boolean {
+  if (last?.ttl !== ttl || last.settings !== settings) return false;
+  return dueMs <= last.deadlineMs && Math.abs(atMs - last.atMs) < ttl * touchSlack * 1_000;
 }
 
 /** Throws TypeError for an invalid user id: all objects, for example, would map to one user. */

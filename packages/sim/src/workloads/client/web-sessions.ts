@@ -1,6 +1,6 @@
 /**
  * A web session store. A session stays until its user logs out, and no request that is still in
- * flight can then bring it back.
+ * flight can then bring it back. One with a short TTL is not returned after its deadline.
  */
 import { promisify } from 'node:util';
 import { SessionStore } from '@quorate/recipes/fastify-session';
@@ -15,6 +15,9 @@ interface Login {
 }
 
 const users = ['ann', 'bob'];
+/** Outlasts every jump of a wall clock, each of which can be a day. */
+const longTtl = 365 * 86_400;
+const shortTtl = 1;
 
 export class WebSessions extends ClientWorkload {
   /** The sessions whose first write was acknowledged. */
@@ -32,10 +35,24 @@ export class WebSessions extends ClientWorkload {
       this.expect(!isRestored, () => `session ${login?.id} was restored after its logout`);
     });
     this.spawn('web', 2, (actor) => {
-      const store = new SessionStore(actor.space, { userOf: ({ user }) => user });
+      const store = new SessionStore(actor.space, { ttl: longTtl, userOf: ({ user }) => user });
+      const brief = new SessionStore(actor.space, { ttl: shortTtl });
       this.repeat(actor, 'a request', () => this.#request(actor, store), 700);
       this.repeat(actor, 'a logout', () => this.#logOut(actor, store), 3_000);
+      this.repeat(actor, 'an idle session', () => this.#idle(actor, brief), 3_000);
     });
+  }
+
+  async #idle(actor: Actor, store: SessionStore): Promise<void> {
+    const id = this.newId(actor);
+    const deadlineMs = actor.space.clock.wallMs() + shortTtl * 1_050;
+    await promisify(store.set.bind(store))(id, { cookie: {} });
+    await this.rest(actor, 3_000);
+    const startMs = actor.space.clock.wallMs();
+    const session = await promisify(store.get.bind(store))(id);
+    // The wall clock may jump back during the read.
+    const isExpired = Math.min(startMs, actor.space.clock.wallMs()) >= deadlineMs;
+    this.expect(!(isExpired && session), () => `session ${id} was returned after its deadline`);
   }
 
   async #request(actor: Actor, store: SessionStore): Promise<void> {

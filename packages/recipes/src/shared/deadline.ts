@@ -1,0 +1,10 @@
+/**
+ * Decides when an entry has expired. Its lease cannot, because a lease does not count downtime and
+ * restarts after a restore. See docs/internals/expiry.md.
+ */
+import type { Clock } from '@quorate/base';
+
+/** Returns true from the deadline on, which is a Unix time. An entry without one lasts as long as its key. */
+export function isExpired(clock: Clock, deadlineMs: number | undefined): boolean {
+  return deadlineMs !== undefined && clock.wallMs() >= deadlineMs;
+}

@@ -1,0 +1,178 @@
+/** Expiry in every adapter on a real member: after downtime, after a restore, and with earlier releases. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { nodeClock } from '@quorate/base/node';
+import { Cache } from '@quorate/recipes/cache';
+import * as express from '@quorate/recipes/express-session';
+import * as fastify from '@quorate/recipes/fastify-session';
+import { KeyvStore } from '@quorate/recipes/keyv';
+import * as unstorage from '@quorate/recipes/unstorage';
+import type { SessionData } from 'express-session';
+import Keyv from 'keyv';
+import type * as quorate from 'quorate';
+import { Client, open, type ValueSpace } from 'quorate';
+import { createStorage } from 'unstorage';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { useFakeDate } from '../../adapters/timed-cluster.ts';
+import { runKvctlHere } from '../../support/cli/kvctl.ts';
+import { releasedBuild } from '../../support/upgrades/released.ts';
+
+useFakeDate();
+
+/** Its date can be advanced without the monotonic time that leases count. */
+const clock = { ...nodeClock, wallMs: () => Date.now() };
+const advanceDate = (seconds: number): void => void vi.setSystemTime(Date.now() + seconds * 1_000);
+const listenClientUrls = ['http://127.0.0.1:0'];
+
+const sessionOf = (ttl: number) =>
+  ({
+    user: 'ada',
+    cookie: { originalMaxAge: ttl * 1_000, expires: new Date(Date.now() + ttl * 1_000) },
+  }) as unknown as SessionData;
+
+interface Adapter {
+  write(key: string, ttl: number): Promise<unknown>;
+  read(key: string): Promise<unknown>;
+}
+
+function clientOf({ clientPorts }: quorate.Quorate, options: Partial<quorate.ClientOptions> = {}): Client {
+  const client = new Client({ endpoints: [`127.0.0.1:${clientPorts[0]}`], clock, ...options });
+  onTestFinished(() => client.close());
+  return client;
+}
+
+function adaptersOf(db: Client): Record<string, Adapter> {
+  const sessions = (store: express.SessionStore | fastify.SessionStore): Adapter => ({
+    write: (key, ttl) => promisify(store.set.bind(store))(key, sessionOf(ttl)),
+    read: (key) => promisify((store as express.SessionStore).get.bind(store))(key),
+  });
+  const storage = createStorage({ driver: unstorage.quorateDriver(db) });
+  const keyv = new Keyv(new KeyvStore(db));
+  const cache = new Cache(db, 'codes', { ttl: 1, localBytesMax: 0 });
+  return {
+    express: sessions(new express.SessionStore(db.namespace('express/'))),
+    fastify: sessions(new fastify.SessionStore(db.namespace('fastify/'))),
+    unstorage: { write: (key, ttl) => storage.setItem(key, 1, { ttl }), read: (key) => storage.getItem(key) },
+    keyv: { write: (key, ttl) => keyv.set(key, 1, ttl * 1_000), read: (key) => keyv.get(key) },
+    cache: { write: (key, ttl) => cache.set(key, 1, { ttl }), read: (key) => cache.get(key) },
+  };
+}
+
+test.for(['downtime', 'a restore'])('no adapter returns an expired entry after %s', async (event) => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-expiry-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const [first, restored, file] = [join(directory, 'first'), join(directory, 'restored'), join(directory, 'backup.db')];
+  {
+    await using db = await open({ dataDir: first, listenClientUrls });
+    for (const { write } of Object.values(adaptersOf(clientOf(db))))
+      await Promise.all([write('short', 60), write('long', 600)]);
+    const commands = [
+      ['snapshot', 'save', file],
+      ['snapshot', 'restore', file, '--data-dir', restored],
+    ];
+    for (const args of event === 'a restore' ? commands : [])
+      expect(await runKvctlHere({ args }, `127.0.0.1:${db.clientPorts[0]}`)).toMatchObject({ code: 0 });
+  }
+  advanceDate(120);
+  await using db = await open({ dataDir: event === 'a restore' ? restored : first, listenClientUrls });
+  for (const [name, { read }] of Object.entries(adaptersOf(clientOf(db))))
+    expect([name, Boolean(await read('short')), Boolean(await read('long'))]).toEqual([name, false, true]);
+});
+
+test('unstorage works with a permission for only its items, and warns once of late expiry', async () => {
+  await using db = await open({ inMemory: true, listenClientUrls });
+  for (const name of ['root', 'app']) {
+    await db.auth.userAdd(name, 'secret');
+    await db.auth.roleAdd(name);
+    await db.auth.userGrantRole(name, name);
+  }
+  await db.auth.roleGrantPermission('app', 'READWRITE', 'unstorage/', { prefix: true });
+  await db.auth.enable();
+  const client = clientOf(db, { username: 'app', password: 'secret' });
+  const warnings: string[] = [];
+  const onWarning = ({ message }: Error): void => void warnings.push(message);
+  process.on('warning', onWarning);
+  onTestFinished(() => void process.off('warning', onWarning));
+  const storage = createStorage({ driver: unstorage.quorateDriver(client) });
+  await storage.setItem('a', 1);
+  expect([await storage.getItem('a'), warnings]).toEqual([1, []]);
+  await storage.setItem('b', 2, { ttl: 60 });
+  await storage.removeItem('a');
+  expect([await storage.getItem('b'), await storage.getKeys()]).toEqual([2, ['b']]);
+  await storage.clear();
+  expect(await storage.hasItem('b')).toBe(false);
+  expect(warnings).toEqual([expect.stringContaining('"unstorage~deadline/"')]);
+
+  await db.auth.roleGrantPermission('app', 'READWRITE', 'unstorage~deadline/', { prefix: true });
+  await storage.setItem('c', 3, { ttl: 60 });
+  advanceDate(61);
+  expect(await storage.getItem('c')).toBeNull();
+});
+
+// The `touch` of 0.11.0 keeps the value, and that of 0.12.0 rewrites it.
+for (const [version, commit] of Object.entries({ '0.11.0': 'ab931549', '0.12.0': 'bb35fb4c' })) {
+  const released = releasedBuild(commit);
+
+  async function connect(): Promise<{ readonly db: ValueSpace; readonly oldDb: ValueSpace }> {
+    const db = await open({ inMemory: true, clock, listenClientUrls });
+    const { Client: OldClient } = await released!.load<typeof quorate>('quorate');
+    const oldDb = new OldClient({ endpoints: [`127.0.0.1:${db.clientPorts[0]}`] });
+    onTestFinished(() => {
+      oldDb.close();
+      return db.close();
+    });
+    return { db, oldDb };
+  }
+
+  describe.skipIf(released === undefined)(`with a process of ${version} (needs the git history)`, () => {
+    test('sessions are read unchanged in both directions, and old writes replace the deadline', async () => {
+      const { db, oldDb } = await connect();
+      const { SessionStore } = await released!.load<typeof express>('parts/express-session');
+      const [old, current] = [new SessionStore(oldDb), new express.SessionStore(db)];
+      const call = (store: express.SessionStore, method: 'set' | 'touch', id: string, ttl: number) =>
+        promisify(store[method]).call(store, id, sessionOf(ttl));
+      const all = async (store: express.SessionStore) => (await promisify(store.all).call(store))!;
+      const json = JSON.stringify(sessionOf(60));
+      for (const id of ['idle', 'saved', 'touched']) await call(current, 'set', id, 60);
+      for (const id of ['old', 'renewed']) await call(old, 'set', id, 60);
+      for (const store of [old, current]) {
+        expect(Object.values(await all(store)).map((one) => JSON.stringify(one))).toEqual(Array(5).fill(json));
+        expect(JSON.stringify(await promisify(store.get).call(store, 'idle'))).toBe(json);
+        expect(await promisify(store.length).call(store)).toBe(5);
+      }
+      advanceDate(30);
+      await call(old, 'set', 'saved', 60);
+      await call(old, 'touch', 'touched', 60);
+      await call(current, 'touch', 'renewed', 60);
+      advanceDate(59);
+      expect(Object.keys(await all(current))).toEqual(['old', 'renewed', 'saved', 'touched']);
+      advanceDate(5);
+      expect(Object.keys(await all(current))).toEqual(['old', 'saved', 'touched']);
+    });
+
+    test('items are read unchanged in both directions, and old writes replace the deadline', async () => {
+      const { db, oldDb } = await connect();
+      const { quorateDriver } = await released!.load<typeof unstorage>('parts/unstorage');
+      const oldDriver = quorateDriver(oldDb);
+      const [old, current] = [
+        createStorage({ driver: oldDriver }),
+        createStorage({ driver: unstorage.quorateDriver(db) }),
+      ];
+      const events: string[] = [];
+      await old.watch((_, key) => events.push(key));
+      const [keys, bytes] = [['idle', 'permanent', 'recreated', 'renewed'], Buffer.of(0, 255, 32)];
+      for (const key of keys) await current.setItemRaw(key, bytes, { ttl: 60 });
+      expect([await oldDriver.getKeys('', {}), await old.getItemRaw('idle')]).toEqual([keys, bytes]);
+      await expect.poll(() => events).toEqual(keys);
+      await old.setItem('permanent', 'text');
+      await old.removeItem('recreated');
+      for (const key of ['old', 'recreated', 'renewed']) await old.setItemRaw(key, bytes, { ttl: 600 });
+      advanceDate(61);
+      expect(await current.getKeys()).toEqual(['old', 'permanent', 'recreated', 'renewed']);
+      expect([await current.getItemRaw('renewed'), await current.getItem('permanent')]).toEqual([bytes, 'text']);
+      await old.dispose();
+    });
+  });
+}
