@@ -47,8 +47,8 @@ export interface PutValueOptions extends CallOptions {
    * the key permanent. The effective minimum is 2 (1.5 election timeouts). Many keys that expire at
    * about the same time share leases, and may expire up to 5% late.
    *
-   * As in etcd, the TTL restarts after a leader change or a restart of a single-member cluster. If
-   * the exact time matters, store it in the value and check it on read.
+   * As in etcd, the TTL does not count downtime, and restarts after a leader change or a restart of
+   * a single-member cluster. If the exact time matters, as for a login code, use a `Cache`.
    */
   readonly ttl?: number;
 }
