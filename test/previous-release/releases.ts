@@ -58,8 +58,15 @@ export const releases: readonly Release[] = [
       'sessions and cached values stay available while the leader is killed',
     ],
     renamed: { ...publicValues, 'openOn(await sourcePlatform(directory), all)': 'open(all)' },
-    exceptions: [],
-    passed: 1_104,
+    exceptions: [
+      {
+        test: 'subscribe waits for a slow handler, reports falling behind a compaction, and continues',
+        failure: 'expected [ 1, 2, 3, 4 ] to deeply equal',
+        kind: 'corrected result',
+        reason: 'a slow subscriber discarded messages that it had already received',
+      },
+    ],
+    passed: 1_103,
   },
   {
     version: '0.11.0',

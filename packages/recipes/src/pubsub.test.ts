@@ -131,23 +131,25 @@ describe('publish', () => {
 });
 
 describe('subscribe', () => {
-  test('waits for a slow handler, reports falling behind a compaction, and continues', async () => {
+  test('keeps received messages for a slow handler, and reports those that a compaction removed', async () => {
     const { cluster, db, run } = setUp();
     const received: unknown[] = [];
     const gate = new Deferred<void>();
     const handler = (message: unknown): Promise<void> => {
-      received.push(message);
+      received.push(Buffer.isBuffer(message) ? 'large' : message);
       return gate.promise;
     };
     await run(subscribe(db, 'a', handler, { onGap: () => received.push('gap') }));
     for (const message of [1, 2, 3]) await run(publish(db, 'a', message));
     await cluster.clock.run(20_000);
     expect(received).toEqual([1]);
+    // Five of these fill the watch's buffer, because the fake cluster also sends each previous value.
+    for (let i = 0; i < 10; i++) await run(publish(db, 'a', Buffer.alloc(1024 * 1024)));
     cluster.compact();
     gate.resolve();
     await cluster.clock.run(1_000);
     await run(publish(db, 'a', 4));
-    expect(received).toEqual([1, 'gap', 4]);
+    expect(received).toEqual([1, 2, 3, ...Array(5).fill('large'), 'gap', 4]);
   });
 
   test('stops in the middle of a write when it is closed or its signal is aborted', async () => {

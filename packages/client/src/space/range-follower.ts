@@ -51,6 +51,9 @@ export interface RangeFollowerOptions {
 /** Interval between progress requests while a caller waits in `sync`. */
 export const syncPollMs = 50;
 
+/** Why a watch ended: the client was closed, its member seems to hang, or it cannot continue. */
+type WatchEnd = 'closed' | 'stalled' | 'replace';
+
 export class RangeFollower {
   readonly #space: Space;
   readonly #consumer: RangeConsumer;
@@ -90,13 +93,15 @@ export class RangeFollower {
   /** Keeps the consumer current. Resolves when the signal is aborted or the client is closed. */
   async follow(): Promise<void> {
     const { signal, onProblem } = this.#options;
+    let end: WatchEnd | undefined;
     for (let isCurrent = this.#revision !== undefined; !signal.aborted; isCurrent = false) {
       try {
         if (!isCurrent) await this.#catchUp();
         // A watch notices only a replacement after its own start.
         while (this.#isStoreReplaced) await this.#catchUp();
         onProblem(undefined);
-        if ((await this.#watch(this.#revision!)) === 'closed') return;
+        end = await this.#watch(this.#revision!, end === 'stalled');
+        if (end === 'closed') return;
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;
         if (isCompacted(error)) {
@@ -164,28 +169,39 @@ export class RangeFollower {
     await this.load(call);
   }
 
-  /** Delivers events until the client is closed or the watch has to be replaced. */
-  async #watch(revision: number): Promise<'closed' | 'replace'> {
+  /**
+   * Delivers the events after `revision` until the client is closed or the watch has to be replaced.
+   * With `startsEarly`, the watch includes `revision` itself. An idle etcd would otherwise seem to hang
+   * again, because it ignores progress requests while a watch starts after its current revision.
+   */
+  async #watch(revision: number, startsEarly: boolean): Promise<WatchEnd> {
     const { prefix, signal, progressIntervalMs } = this.#options;
-    const options = { startRevision: revision + 1, requireLeader: true, progressNotify: true, signal };
+    const startRevision = startsEarly ? revision : revision + 1;
+    const options = { startRevision, requireLeader: true, progressNotify: true, signal };
     const watcher = this.#space.watch(prefix, { ...this.#range, ...options });
     const stalls = new StallDetector(watcher, Ticker.of(this.#space.clock, progressIntervalMs));
     this.#watcher = watcher;
     try {
       for await (const update of watcher) {
-        stalls.responded();
+        stalls.suspend();
         const { header } = update;
         // The member lags behind the consumer, or has lost its data.
         if (header.revision < revision || this.#revision === undefined) return 'replace';
         this.#header = header;
-        const applied = update.kind === 'events' ? this.#consumer.apply(update.events) : undefined;
+        const events = update.kind === 'events' ? update.events.filter(({ kv }) => kv.modRevision > revision) : [];
+        const applied = events.length > 0 ? this.#consumer.apply(events) : undefined;
         if (applied instanceof Promise) await applied;
         this.#reach(update.kind === 'events' ? update.events.at(-1)!.kv.modRevision : header.revision);
+        stalls.resume();
       }
+    } catch (error) {
+      // The compaction may have removed only the revision that the consumer already has.
+      if (startsEarly && isCompacted(error)) return 'replace';
+      throw error;
     } finally {
       stalls.end();
     }
-    return stalls.isStalled ? 'replace' : 'closed';
+    return stalls.isStalled ? 'stalled' : 'closed';
   }
 
   /**
@@ -221,7 +237,7 @@ class StallDetector {
   isStalled = false;
   readonly #watcher: Watcher;
   readonly #ticker: Ticker;
-  #hasResponded = true;
+  #state: 'responded' | 'requested' | 'suspended' = 'responded';
 
   constructor(watcher: Watcher, ticker: Ticker) {
     this.#watcher = watcher;
@@ -229,8 +245,13 @@ class StallDetector {
     ticker.add(this);
   }
 
-  responded(): void {
-    this.#hasResponded = true;
+  /** Stops checking while the consumer handles an update, because responses wait unread behind it. */
+  suspend(): void {
+    this.#state = 'suspended';
+  }
+
+  resume(): void {
+    this.#state = 'responded';
   }
 
   end(): void {
@@ -238,10 +259,10 @@ class StallDetector {
   }
 
   tick(): void {
-    if (this.#hasResponded) {
-      this.#hasResponded = false;
+    if (this.#state === 'responded') {
+      this.#state = 'requested';
       this.#watcher.requestProgress();
-    } else {
+    } else if (this.#state === 'requested') {
       this.isStalled = true;
       this.#watcher.cancel();
     }
