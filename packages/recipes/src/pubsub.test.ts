@@ -120,6 +120,20 @@ describe('publish', () => {
     expect(cluster.network.seen.filter(({ path }) => !path.endsWith('/Status'))).toEqual([]);
   });
 
+  test('keeps the queue open for ordinary messages while oversized ones fill their own limit', async () => {
+    const { db, run, listen } = setUp();
+    const received = await listen('a');
+    const oversized = Buffer.alloc(64 * 1024 * 1024);
+    const calls = [oversized, oversized, oversized, 'small'].map((message) => publish(db, 'a', message));
+    expect(await run(Promise.allSettled(calls))).toMatchObject([
+      { reason: { status: 8, sent: false } },
+      { reason: { status: 8, sent: false } },
+      { reason: { code: 'tooManyRequests' } },
+      { status: 'fulfilled' },
+    ]);
+    expect(received).toEqual(['small']);
+  });
+
   test('rejects invalid arguments', async () => {
     const { db } = setUp();
     for (const channel of ['', undefined, 7, '\ud800'])

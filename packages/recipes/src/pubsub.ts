@@ -21,8 +21,6 @@ const subscribeNames: OptionTable<SubscribeOptions> = {
   onProblem: 'callback',
 };
 
-const publishers = new WeakMap<ValueSpace, Publisher>();
-
 /**
  * Sends a JSON value or a `Uint8Array` to the current subscribers of a channel, and resolves when it
  * is committed. Concurrent calls on one handle share writes and keep their order. An outage is
@@ -45,8 +43,7 @@ export async function publish(
   checkChannel(channel, false);
   const limits = parseStrictOptions('publish', options, limitNames);
   limits.signal?.throwIfAborted();
-  if (!publishers.has(db)) publishers.set(db, new Publisher(db));
-  await publishers.get(db)!.publish(channel, toPayload(message), limits);
+  await Publisher.of(db).publish(channel, toPayload(message), limits);
 }
 
 /**

@@ -1,16 +1,210 @@
+import { SeededRandom } from '@quorate/base';
+import { scaled, testSeed } from '@quorate/base/testing';
+import { KvError, RpcError } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
-import { expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createAdapter } from './socket.io.ts';
 
-test('replicas find each other under a version of Socket.IO that does not call init', async () => {
+const everyone = { rooms: new Set<string>(), except: new Set<string>(), flags: {} };
+const mebibyte = 1024 * 1024;
+
+/** Returns a cluster that rejects the requests above `limitOf()` bytes. */
+function clusterWithLimit(limitOf = (): number => 1.5 * mebibyte): MiniCluster {
   const cluster = new MiniCluster();
+  const { serveUnary } = cluster.network;
+  const { status, message: details } = new KvError('requestTooLarge');
+  cluster.network.serveUnary = (endpoint, path, request) => {
+    if (request.length > limitOf()) throw new RpcError({ status, details, endpoint, sent: true });
+    return serveUnary(endpoint, path, request);
+  };
+  return cluster;
+}
+
+/** Starts an adapter on a namespace with one socket, which records the data of its packets. */
+function startReplica(cluster: MiniCluster, id: string) {
+  const received: unknown[] = [];
   const problems: unknown[] = [];
-  const Adapter = createAdapter(cluster.client(), { onProblem: (problem) => problems.push(problem) });
-  const adapters = [1, 2].map(() => new Adapter({ name: '/', server: {} }));
-  onTestFinished(async () => {
-    await cluster.clock.settle(Promise.all(adapters.map((adapter) => adapter.close())));
+  const onGap = vi.fn();
+  const socket = {
+    id,
+    data: {} as unknown,
+    handshake: {},
+    rooms: [id],
+    notifyOutgoingListeners: (packet: { data: unknown }) => received.push(packet.data),
+    client: { writeToEngine() {} },
+    join: (rooms: string[]) => adapter.addAll(id, new Set(rooms)),
+    leave: (room: string) => adapter.del(id, room),
+    disconnect: (): unknown => received.push('disconnect'),
+  };
+  const Adapter = createAdapter(cluster.client(), {
+    heartbeatInterval: 600_000,
+    heartbeatTimeout: 600_000,
+    onGap,
+    onProblem: (problem) => problem !== undefined && problems.push(problem),
   });
+  const adapter = new Adapter({
+    name: '/',
+    server: { opts: {}, encoder: { encode: () => [] } },
+    sockets: new Map([[id, socket]]),
+    _onServerSideEmit: ([, acknowledge]: [string, (id: string) => void]) => acknowledge(id),
+  });
+  socket.join([id]);
+  const close = (): Promise<unknown> => cluster.clock.settle(Promise.resolve(adapter.close()));
+  onTestFinished(async () => void (await close()));
+  const emit = (data: unknown, options = {}): unknown => adapter.broadcast({ data }, { ...everyone, ...options });
+  const fetchIds = async (options = {}): Promise<string[]> =>
+    (await adapter.fetchSockets({ ...everyone, ...options })).map((one) => one.id).sort();
+  return { adapter, socket, received, problems, onGap, emit, fetchIds, close };
+}
+
+async function startPair(cluster: MiniCluster) {
+  const pair = [startReplica(cluster, 'a'), startReplica(cluster, 'b')] as const;
   await cluster.clock.run(1_000);
-  expect(problems).toEqual([]);
-  expect(await Promise.all(adapters.map((adapter) => adapter.serverCount()))).toEqual([2, 2]);
+  return pair;
+}
+
+test('replicas find each other under a version of Socket.IO that does not call init', async () => {
+  const pair = await startPair(new MiniCluster());
+  expect(pair.flatMap(({ problems }) => problems)).toEqual([]);
+  expect(await Promise.all(pair.map(({ adapter }) => adapter.serverCount()))).toEqual([2, 2]);
+});
+
+test('names the version that it needs when socket.io-adapter is too old', async () => {
+  vi.doMock('socket.io-adapter', () => ({ Adapter: class {} }));
+  onTestFinished(() => vi.doUnmock('socket.io-adapter'));
+  const uncached = './socket.io.ts?old';
+  await expect(import(uncached)).rejects.toThrow('needs socket.io-adapter 2.5.5');
+});
+
+describe('local clients', () => {
+  test('are served during the call, and other replicas follow in the same order', async () => {
+    const cluster = new MiniCluster();
+    const [a, b] = await startPair(cluster);
+    const room = { rooms: new Set(['room']) };
+    a.adapter.addSockets(everyone, ['room']);
+    a.emit('joined', room);
+    a.adapter.delSockets(everyone, ['room']);
+    a.emit('left', room);
+    a.emit('local', { flags: { local: true } });
+    a.socket.disconnect = () => a.emit('from a listener');
+    a.adapter.disconnectSockets(everyone, false);
+    expect(a.received).toEqual(['joined', 'local', 'from a listener']);
+    await cluster.clock.run(100);
+    expect([a.received.length, b.received]).toEqual([3, ['joined', 'disconnect', 'from a listener']]);
+  });
+
+  test('are served in an outage, and the promise resolves once the failure is reported', async () => {
+    const cluster = new MiniCluster();
+    const [a, b] = await startPair(cluster);
+    cluster.network.dropsRequest = () => true;
+    const calls = Array.from({ length: 40 }, () => a.emit(Buffer.alloc(mebibyte)));
+    expect(a.received).toHaveLength(40);
+    await cluster.clock.settle(Promise.all(calls));
+    expect(a.problems).toMatchObject([{ code: 'tooManyRequests' }, { details: 'context deadline exceeded' }]);
+    expect(b.received).toEqual([]);
+  });
+});
+
+describe('large messages', () => {
+  test('are sent before close resolves, and before later messages', async () => {
+    const cluster = clusterWithLimit();
+    const [a, b] = await startPair(cluster);
+    const messages = ['before', Buffer.alloc(5 * mebibyte, 'abc'), 'after'];
+    for (const message of messages) a.emit(message);
+    await a.close();
+    await cluster.clock.run(10);
+    expect([b.received, await b.adapter.serverCount(), a.problems]).toEqual([messages, 1, []]);
+  });
+
+  test('fail fetchSockets with the reason if the response exceeds the limit', async () => {
+    const cluster = clusterWithLimit();
+    const [a, b] = await startPair(cluster);
+    b.socket.data = Buffer.alloc(64 * mebibyte);
+    const reason = /a message of \d+ bytes exceeds the Socket.IO adapter's limit of 64 MiB/;
+    await expect(cluster.clock.settle(a.fetchIds())).rejects.toThrow(reason);
+    expect(String(b.problems)).toMatch(reason);
+  });
+
+  test('are delivered once if a member with a higher limit applied the whole message', async () => {
+    let limit = mebibyte;
+    const cluster = clusterWithLimit(() => limit);
+    const [a, b] = await startPair(cluster);
+    cluster.fault = () => {
+      cluster.fault = () => 'none';
+      limit = 4_000;
+      return 'after';
+    };
+    await cluster.clock.settle(Promise.resolve(a.emit('x'.repeat(10_000))));
+    await cluster.clock.run(10);
+    expect(b.received).toEqual(['x'.repeat(10_000)]);
+  });
+
+  const seeds = Array.from({ length: scaled(20) }, (_, i) => testSeed() + i);
+  test.each(seeds)('arrive whole, once and in order under faults, with seed %i', async (seed) => {
+    const random = new SeededRandom(seed);
+    const limit = 2_000 + random.below(8_000);
+    const cluster = clusterWithLimit(() => limit);
+    const replicas = ['a', 'b', 'c'].map((id) => startReplica(cluster, id));
+    await cluster.clock.run(1_000);
+    // Odd seeds also have faults that lose messages, which the sender or the receiver must report.
+    const isLossy = seed % 2 === 1;
+    cluster.fault = () => {
+      if (isLossy && random.below(40) === 0) for (const id of [...cluster.leases.keys()]) cluster.endLease(id);
+      if (isLossy && random.below(100) === 0) cluster.compact();
+      return (['before', 'after'] as const)[random.below(12)] ?? 'none';
+    };
+    cluster.watches.breaks = () => random.below(30) === 0;
+    const sent: string[][] = [[], [], []];
+    for (let i = 0; i < 20; i++) {
+      const sender = random.below(3);
+      sent[sender]!.push(`${sender}:${i},`.repeat(1 + random.below(6_000)));
+      const published = replicas[sender]!.emit(sent[sender]!.at(-1));
+      if (random.below(2) === 0) await cluster.clock.settle(Promise.resolve(published));
+    }
+    await cluster.clock.run(30_000);
+    for (const { received, onGap } of replicas) {
+      for (const [sender, messages] of sent.entries()) {
+        const actual = (received as string[]).filter((text) => text.startsWith(`${sender}:`));
+        const mayLose = isLossy && onGap.mock.calls.length + replicas[sender]!.problems.length > 0;
+        expect(actual).toEqual(mayLose ? messages.filter((text) => actual.includes(text)) : messages);
+      }
+    }
+  });
+});
+
+describe('a new namespace', () => {
+  /** Returns the result of the task, and whether it had to wait for a timeout. */
+  async function outcomeOf<T>({ clock }: MiniCluster, task: Promise<T>): Promise<[T, 'prompt' | 'late']> {
+    const startMs = clock.nowMs();
+    return [await clock.settle(task), clock.nowMs() - startMs < 1_000 ? 'prompt' : 'late'];
+  }
+
+  test('includes the other replicas in its first requests', async () => {
+    const cluster = new MiniCluster();
+    await startPair(cluster);
+    const { adapter, fetchIds } = startReplica(cluster, 'c');
+    const acks = new Promise((resolve) => adapter.serverSideEmit(['id', (_: unknown, ids: []) => resolve(ids.sort())]));
+    expect(await outcomeOf(cluster, Promise.all([fetchIds(), acks, adapter.serverCount()]))).toEqual([
+      [['a', 'b', 'c'], ['a', 'b'], 3],
+      'prompt',
+    ]);
+  });
+
+  test('does not wait if it is the first replica, or the others have closed', async () => {
+    const cluster = new MiniCluster();
+    for (const id of ['a', 'b']) {
+      const { emit, fetchIds, close } = startReplica(cluster, id);
+      emit('joined');
+      expect(await outcomeOf(cluster, fetchIds())).toEqual([[id], 'prompt']);
+      await close();
+    }
+  });
+
+  test('stops waiting in an outage, and never waits with the local flag', async () => {
+    const cluster = new MiniCluster();
+    cluster.network.dropsRequest = () => true;
+    const { fetchIds } = startReplica(cluster, 'a');
+    expect(await outcomeOf(cluster, fetchIds({ flags: { local: true } }))).toEqual([['a'], 'prompt']);
+    expect(await outcomeOf(cluster, fetchIds())).toEqual([['a'], 'late']);
+  });
 });

@@ -6,18 +6,32 @@
 
 import { sleep } from '@quorate/base';
 import { ClosedError, type ValueSpace } from '@quorate/client';
-import { type OptionTable, parseStrictOptions, retryDelayMs, warn, warnOnce } from '@quorate/client/internal';
 import {
-  type Adapter,
-  ClusterAdapterWithHeartbeat,
-  type ClusterMessage,
-  type ClusterResponse,
-} from 'socket.io-adapter';
-import { publish, subscribe } from './pubsub.ts';
+  callListener,
+  errorText,
+  isTooLarge,
+  type OptionTable,
+  parseStrictOptions,
+  retryDelayMs,
+  warn,
+  warnOnce,
+} from '@quorate/client/internal';
+import type { Adapter, BroadcastOptions, ClusterMessage, ClusterResponse, Room } from 'socket.io-adapter';
+import * as library from 'socket.io-adapter';
+import { Publisher } from './pubsub/publisher.ts';
+import { Subscriber } from './pubsub/subscriber.ts';
 import { ProblemReports } from './queue/problem-reports.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
 import { decodeMessage, encodeMessage } from './socket.io/codec.ts';
+import { Discovery } from './socket.io/discovery.ts';
+import { type Fragment, MessageSplitter, Reassembler, tooLargeError } from './socket.io/fragments.ts';
+
+// The peer dependency allows any version, because most applications never import this module.
+if (!('MessageType' in library))
+  throw new Error('quorate/socket.io needs socket.io-adapter 2.5.5 or later: upgrade the installed version');
+
+const { MessageType } = library;
 
 /** Options of the Socket.IO adapter. */
 export interface AdapterOptions {
@@ -38,6 +52,19 @@ interface SocketNamespace {
   readonly name: string;
   readonly server: { readonly opts?: { readonly connectionStateRecovery?: unknown } };
 }
+
+/** Additional fields of heartbeats and close notices, which replicas of 0.12.0 ignore. */
+interface Extensions {
+  /** The only replica that reads the other fields. Default: all. */
+  readonly to?: string | undefined;
+  readonly fragment?: Fragment;
+  /** Replaces a response to `fetchSockets` that could not be published. */
+  readonly failure?: { readonly requestId: string; readonly reason: string };
+  /** The number of replicas that the sender knows, including itself. */
+  readonly serverCount?: number | undefined;
+}
+
+type Message = (ClusterMessage | ClusterResponse) & Extensions;
 
 const optionNames: OptionTable<AdapterOptions> = {
   name: true,
@@ -67,23 +94,32 @@ export function createAdapter(db: ValueSpace, options: AdapterOptions = {}): typ
   };
 }
 
-/** Carries all requests and responses of one Socket.IO namespace on one channel. */
-class PubSubAdapter extends ClusterAdapterWithHeartbeat {
+/** Carries all requests and responses of one Socket.IO namespace on one channel. See docs/internals/pubsub.md. */
+class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   readonly #db: ValueSpace;
   readonly #channel: string;
-  readonly #onGap: AdapterOptions['onGap'];
+  readonly #onGap: () => void;
   readonly #problems: ProblemReports<'publish' | 'subscribe'>;
+  readonly #discovery: Discovery;
+  readonly #reassembler: Reassembler;
   readonly #closed = new AbortController();
   #started: Promise<void> | undefined;
+  #closing: Promise<void> | undefined;
   #lastPublish: Promise<unknown> | undefined;
+  #messageCount = 0;
+  /** The count for the close notice. */
+  #finalServerCount: number | undefined;
 
   constructor(nsp: SocketNamespace, db: ValueSpace, channel: string, options: AdapterOptions) {
     const { name: _, onGap, onProblem, ...heartbeats } = options;
     super(nsp, heartbeats as Record<string, number>);
+    const what = `the Socket.IO adapter of ${JSON.stringify(nsp.name)}`;
     this.#db = db;
     this.#channel = channel;
-    this.#onGap = onGap;
-    this.#problems = new ProblemReports(`the Socket.IO adapter of ${JSON.stringify(nsp.name)}`, onProblem);
+    this.#onGap = onGap ?? (() => warn(`${what} may have missed messages from other replicas`));
+    this.#problems = new ProblemReports(what, onProblem);
+    this.#discovery = new Discovery(db, channel);
+    this.#reassembler = new Reassembler(db.clock, () => callListener(this.#onGap));
     if (nsp.server.opts?.connectionStateRecovery)
       warnOnce('the Socket.IO adapter does not support connectionStateRecovery, so no session will be recovered');
     // Socket.IO 4.8.1 and earlier never call it.
@@ -98,30 +134,103 @@ class PubSubAdapter extends ClusterAdapterWithHeartbeat {
 
   /** Resolves when the earlier messages, and the notice to the other replicas, are settled. */
   override async close(): Promise<void> {
-    if (!this.#closed.signal.aborted) {
-      this.#closed.abort();
-      super.close();
-    }
+    this.#closing ??= this.#leave();
+    await this.#closing;
     await this.#lastPublish?.catch(() => {});
   }
 
-  protected override async doPublish(message: ClusterMessage | ClusterResponse): Promise<string> {
+  // The base class applies these four calls locally only after the commit. They are not async, so
+  // that the caller gets the error of a packet that Socket.IO cannot encode.
+
+  override broadcast(packet: unknown, opts: BroadcastOptions): Promise<void> {
+    const published = this.#forward(MessageType.BROADCAST, opts, { packet });
+    library.Adapter.prototype.broadcast.call(this, packet, opts);
+    return published;
+  }
+
+  override addSockets(opts: BroadcastOptions, rooms: Room[]): Promise<void> {
+    const published = this.#forward(MessageType.SOCKETS_JOIN, opts, { rooms });
+    library.Adapter.prototype.addSockets.call(this, opts, rooms);
+    return published;
+  }
+
+  override delSockets(opts: BroadcastOptions, rooms: Room[]): Promise<void> {
+    const published = this.#forward(MessageType.SOCKETS_LEAVE, opts, { rooms });
+    library.Adapter.prototype.delSockets.call(this, opts, rooms);
+    return published;
+  }
+
+  override disconnectSockets(opts: BroadcastOptions, close: boolean): Promise<void> {
+    const published = this.#forward(MessageType.DISCONNECT_SOCKETS, opts, { close });
+    library.Adapter.prototype.disconnectSockets.call(this, opts, close);
+    return published;
+  }
+
+  override async serverCount(): Promise<number> {
+    if (!this.#discovery.isComplete) await this.#discovery.completed;
+    return super.serverCount();
+  }
+
+  override async fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
+    // The base class would wait for `serverCount`.
+    if (opts.flags?.local) return library.Adapter.prototype.fetchSockets.call(this, opts);
+    const sockets = await super.fetchSockets(opts);
+    const failure = sockets.find((socket) => socket instanceof Error);
+    if (failure !== undefined) throw failure;
+    return sockets;
+  }
+
+  override async serverSideEmit(packet: unknown[]): Promise<unknown> {
+    if (typeof packet.at(-1) === 'function' && !this.#discovery.isComplete) await this.#discovery.completed;
+    return super.serverSideEmit(packet);
+  }
+
+  protected override async doPublish(message: ClusterMessage): Promise<string> {
+    const isLast = message.type === MessageType.ADAPTER_CLOSE;
+    await this.#send(isLast ? { ...message, serverCount: this.#finalServerCount } : message);
+    // Only connection state recovery uses the offset.
+    return '';
+  }
+
+  /** The other replicas ignore the response, because they do not know its request ID. */
+  protected override async doPublishResponse(requester: string, response: ClusterResponse): Promise<void> {
     try {
-      this.#lastPublish = publish(this.#db, this.#channel, encodeMessage(message));
-      await this.#lastPublish;
-      this.#problems.clear('publish');
-      // Only connection state recovery uses the offset.
-      return '';
+      await this.#send(response, requester);
     } catch (error) {
-      // The base class swallows the error.
+      if (response.type !== MessageType.FETCH_SOCKETS_RESPONSE) return;
+      const failure = { requestId: response.data.requestId, reason: errorText(error) };
+      this.#sendHeartbeat({ to: requester, failure });
+    }
+  }
+
+  /** Sends a call to the other replicas. Resolves when it is committed, or its failure was reported. */
+  async #forward(type: ClusterMessage['type'], opts: BroadcastOptions, data: object): Promise<void> {
+    const { rooms, except = [], flags } = opts;
+    if (flags?.local) return;
+    const message = { type, data: { ...data, opts: { rooms: [...rooms], except: [...except], flags } } };
+    await this.publishAndReturnOffset(message as ClusterMessage).catch(() => {});
+  }
+
+  /** Serializes and queues the message during the call. Reports a failure, because no caller can. */
+  async #send(message: Message, to?: string): Promise<void> {
+    try {
+      const bytes = encodeMessage(message);
+      const heartbeat = { type: MessageType.HEARTBEAT, uid: message.uid, nsp: message.nsp, to };
+      const splitter = new MessageSplitter(this.#messageCount++, bytes, heartbeat);
+      this.#lastPublish = Publisher.of(this.#db).publish(this.#channel, bytes, {}, splitter);
+      await this.#lastPublish.catch((error) => {
+        throw isTooLarge(error) ? tooLargeError(bytes.length, error) : error;
+      });
+      this.#problems.clear('publish');
+    } catch (error) {
       if (!(error instanceof ClosedError && this.#closed.signal.aborted)) this.#problems.report('publish', error);
       throw error;
     }
   }
 
-  /** The other replicas ignore the response, because they do not know its request ID. */
-  protected override async doPublishResponse(_requester: string, response: ClusterResponse): Promise<void> {
-    await this.doPublish(response);
+  #sendHeartbeat(extensions: Extensions): void {
+    // After the close notice, the other replicas would count this one again.
+    if (!this.#closed.signal.aborted) this.publish({ type: MessageType.HEARTBEAT, ...extensions });
   }
 
   /** Retries until the adapter or the handle is closed, because Socket.IO ignores a failed `init`. */
@@ -130,11 +239,14 @@ class PubSubAdapter extends ClusterAdapterWithHeartbeat {
     const onProblem = (error: unknown): void =>
       error === undefined ? this.#problems.clear('subscribe') : this.#problems.report('subscribe', error);
     const options = { signal, onGap: this.#onGap, onProblem };
+    const receive = (bytes: unknown): void => this.#receive(bytes as Buffer);
     while (!signal.aborted) {
       try {
-        await subscribe<Buffer>(this.#db, this.#channel, (bytes) => this.#receive(bytes), options);
+        const revision = await new Subscriber(this.#db, this.#channel, receive, options).start();
         onProblem(undefined);
-        if (!signal.aborted) super.init();
+        if (signal.aborted) return;
+        void this.#discovery.checkIfAlone(revision, signal);
+        super.init();
         return;
       } catch (error) {
         if (signal.aborted) return;
@@ -146,13 +258,49 @@ class PubSubAdapter extends ClusterAdapterWithHeartbeat {
   }
 
   #receive(bytes: Buffer): void {
-    let message: ClusterMessage;
+    let message: Message;
     try {
-      message = decodeMessage(bytes) as ClusterMessage;
+      message = decodeMessage(bytes) as Message;
     } catch {
       warn(`the Socket.IO adapter skipped a malformed message on the channel ${JSON.stringify(this.#channel)}`);
       return;
     }
-    this.onMessage(message, '');
+    const isAnnouncement = message.type === MessageType.INITIAL_HEARTBEAT;
+    if (message.uid === this.uid) {
+      if (isAnnouncement) this.#discovery.announced();
+    } else if (isAnnouncement) {
+      // The base class would reply without a count.
+      this.onMessage({ ...message, type: MessageType.HEARTBEAT } as ClusterMessage);
+      void this.#knownServerCount().then((serverCount) => this.#sendHeartbeat({ to: message.uid, serverCount }));
+    } else {
+      this.onMessage(message as ClusterMessage, '');
+      if ((message.to ?? this.uid) === this.uid) this.#receiveExtensions(message);
+    }
+  }
+
+  #receiveExtensions({ uid, nsp, to, fragment, failure, serverCount }: Message): void {
+    if (to !== undefined && serverCount !== undefined) this.#discovery.replied(serverCount);
+    const whole = fragment && this.#reassembler.add(uid, fragment);
+    if (whole) this.#receive(whole);
+    if (failure) {
+      // The base class cannot fail a request, so `fetchSockets` finds the error among the sockets.
+      const sockets = [new Error(`another replica could not respond to fetchSockets: ${failure.reason}`)];
+      const data = { requestId: failure.requestId, sockets };
+      this.onResponse({ type: MessageType.FETCH_SOCKETS_RESPONSE, uid, nsp, data });
+    }
+  }
+
+  /** Resolves with undefined while this replica may not know all of the others. */
+  async #knownServerCount(): Promise<number | undefined> {
+    return this.#discovery.isComplete ? super.serverCount() : undefined;
+  }
+
+  async #leave(): Promise<void> {
+    const serverCount = this.#knownServerCount();
+    this.#closed.abort();
+    this.#discovery.finish();
+    this.#reassembler.clear();
+    this.#finalServerCount = await serverCount;
+    super.close();
   }
 }

@@ -5,16 +5,18 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { needs } from '@quorate/base/testing';
 import { Client, type ValueSpace } from '@quorate/client';
 import { publish, subscribe } from '@quorate/recipes/pubsub';
 import { createAdapter } from '@quorate/recipes/socket.io';
 import { open } from 'quorate';
 import { Server } from 'socket.io';
 import { io as connect, type Socket } from 'socket.io-client';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { leaderOf } from '../../support/cluster/storm.ts';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../../support/servers/etcd-process.ts';
 import { KvdCluster } from '../../support/servers/kvd-process.ts';
+import { releasedBuild } from '../../support/upgrades/released.ts';
 
 const polling = { timeout: 30_000 };
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
@@ -77,9 +79,9 @@ describe('Socket.IO', () => {
   }
 
   /** Starts a server with one client in the given namespace. */
-  async function startReplica(db: ValueSpace, namespace = '/'): Promise<Replica> {
+  async function startReplica(db: ValueSpace, namespace = '/', create = createAdapter): Promise<Replica> {
     const http = createServer();
-    const io = new Server(http, { adapter: createAdapter(db, { onProblem: () => {} }) });
+    const io = new Server(http, { adapter: create(db, { heartbeatTimeout: 60_000, onProblem: () => {} }) });
     await io.of(namespace).adapter.init();
     await once(http.listen(0, '127.0.0.1'), 'listening');
     const socket = connect(`http://127.0.0.1:${(http.address() as AddressInfo).port}${namespace}`, {
@@ -124,6 +126,76 @@ describe('Socket.IO', () => {
     await expect.poll(fewest, polling).toBeGreaterThan(countAtKill + 20);
     clearInterval(timer);
     await expect.poll(() => received, polling).toEqual(Array(3).fill(Array(3).fill(upTo(sentCount))));
+  });
+
+  /** Adds sockets without connections, which only `fetchSockets` can use. */
+  function addSockets(io: Server, count: number): void {
+    const { sockets, adapter } = io.of('/');
+    const handshake = { headers: { cookie: 'c'.repeat(4_000), 'user-agent': 'u'.repeat(500) } };
+    for (const id of upTo(count).map(String)) {
+      sockets.set(id, { id, handshake, rooms: new Set([id]), data: {} } as never);
+      void adapter.addAll(id, new Set([id]));
+    }
+    onTestFinished(() => {
+      for (const id of upTo(count)) sockets.delete(String(id));
+    });
+  }
+
+  async function expectSockets(db: ValueSpace, count: number): Promise<void> {
+    const [here, there] = [await startReplica(db), await startReplica(db)];
+    addSockets(there.io, count);
+    await expect.poll(() => here.io.of('/').adapter.serverCount(), polling).toBe(2);
+    expect((await here.io.timeout(polling.timeout).fetchSockets()).length).toBe(count + 2);
+  }
+
+  test.each([
+    [10_000, []],
+    [200, ['--max-request-bytes', '50000']],
+  ])('fetches %i sockets with 4 kB of cookies from a replica, on kvd %j', async (count, flags) => {
+    const cluster = await KvdCluster.start(1, flags);
+    onTestFinished(() => cluster.close());
+    const client = new Client({ endpoints: cluster.endpoints });
+    onTestFinished(() => client.close());
+    await expectSockets(client, count);
+  });
+
+  test('splits large messages on etcd', needsEtcd, async () => {
+    const etcd = await EtcdProcess.start({ installation: installedEtcds().at(-1)! });
+    onTestFinished(() => etcd.stop());
+    const client = new Client({ endpoints: [etcd.endpoint], requestBytesMax: 100_000_000 });
+    onTestFinished(() => client.close());
+    await expectSockets(client, 1_000);
+  });
+
+  const released = releasedBuild('bb35fb4c');
+  test('works alongside a replica of 0.12.0', needs('the git history', released !== undefined), async () => {
+    const cluster = await KvdCluster.start(1);
+    onTestFinished(() => cluster.close());
+    const oldLibrary = await released!.load<{ Client: typeof Client }>('quorate');
+    const oldAdapter = await released!.load<{ createAdapter: typeof createAdapter }>('parts/socket.io');
+    const [oldClient, client] = [oldLibrary.Client, Client].map((Class) => new Class({ endpoints: cluster.endpoints }));
+    onTestFinished(() => void [oldClient!.close(), client!.close()]);
+    const warnings = vi.spyOn(process, 'emitWarning');
+    onTestFinished(() => warnings.mockRestore());
+    const old = await startReplica(oldClient!, '/', oldAdapter.createAdapter);
+    const replicas = [old, await startReplica(client!), await startReplica(client!)];
+    const lengths = replicas.map(({ socket }) => {
+      const received: number[] = [];
+      socket.on('text', (text: string, acknowledge?: () => void) => [received.push(text.length), acknowledge?.()]);
+      return received;
+    });
+    for (const { io } of replicas) await expect.poll(() => io.of('/').adapter.serverCount(), polling).toBe(3);
+
+    // Only the second message exceeds the request limit, so that 0.12.0 could never receive it.
+    for (const length of [1_500_000, 3_000_000]) replicas[1]!.io.emit('text', 'x'.repeat(length));
+    for (const { io } of [replicas[1]!, old]) {
+      expect(await io.timeout(polling.timeout).emitWithAck('text', 'x')).toHaveLength(3);
+      expect(await io.timeout(polling.timeout).fetchSockets()).toHaveLength(3);
+    }
+    expect(lengths).toEqual([[1_500_000, 1, 1], ...Array(2).fill([1_500_000, 3_000_000, 1, 1])]);
+    await replicas[1]!.io.close();
+    await expect.poll(() => old.io.of('/').adapter.serverCount(), polling).toBe(2);
+    expect(warnings).not.toHaveBeenCalled();
   });
 
   test('supports binary data, acknowledgments, requests between servers, namespaces and close', async () => {

@@ -15,9 +15,19 @@ import {
 import { deadlineError, isLeaseNotFound, isTooLarge, isTransient } from '@quorate/client/internal';
 import { channelPrefix, encodeFrames, type Frame, type Payload, publisherPrefix } from './format.ts';
 
+/** Divides a message that is too large for one request into fragments. */
+export interface Splitter {
+  /** Returns a smaller replacement for the payload that was rejected, or undefined if there is none. */
+  shrink(): Payload | undefined;
+  /** Returns the fragment that follows the payload that was written, or undefined after the last one. */
+  next(): Payload | undefined;
+}
+
 interface PendingMessage {
   readonly channel: string;
-  readonly payload: Payload;
+  /** The whole message, or its current fragment. */
+  payload: Payload;
+  readonly splitter: Splitter | undefined;
   readonly sizeBytes: number;
   /** A queued message that is settled, by its timeout or its signal, is never sent. */
   isSettled: boolean;
@@ -35,6 +45,12 @@ interface WriteLease {
   putCount: number;
 }
 
+/** Identifies a write. At most one transaction with a given ID is applied. */
+interface WriteId {
+  readonly lease: bigint;
+  readonly sequence: number;
+}
+
 const timeoutDefaultMs = 15_000;
 /** The first attempt gives up early, because a failover can drop a proposal without an error. */
 const firstAttemptMs = 3_000;
@@ -46,26 +62,39 @@ const leaseUseMs = (leaseTtl * 1_000) / 2;
 const leasePutsMax = 1_000;
 const batchBytesMax = 512 * 1024;
 const batchChannelsMax = 100;
+/** Messages above the default request limit have their own queue limit, so they cannot crowd out the others. */
+const ordinaryBytesMax = 1.5 * 1024 * 1024;
 const queueBytesMax = 32 * 1024 * 1024;
+const largeQueueBytesMax = 128 * 1024 * 1024;
 /** Estimated memory overhead per message. */
 const overheadBytes = 256;
 
 export class Publisher {
+  static readonly #byHandle = new WeakMap<ValueSpace, Publisher>();
   readonly #db: ValueSpace;
   readonly #queue = new Fifo<PendingMessage>();
-  #queuedBytes = 0;
+  readonly #queuedBytes = { ordinary: 0, large: 0 };
   #isDraining = false;
   #lease: WriteLease | undefined;
   /** The error that is being retried, which becomes the cause of timeouts. */
   #outage: unknown;
 
-  constructor(db: ValueSpace) {
+  private constructor(db: ValueSpace) {
     this.#db = db;
   }
 
+  static of(db: ValueSpace): Publisher {
+    if (!Publisher.#byHandle.has(db)) Publisher.#byHandle.set(db, new Publisher(db));
+    return Publisher.#byHandle.get(db)!;
+  }
+
   /** Queues a message. Throws `tooManyRequests` if the queue is full. */
-  publish(channel: string, payload: Payload, { timeoutMs = timeoutDefaultMs, signal }: Limits): Promise<void> {
-    if (this.#queuedBytes >= queueBytesMax) throw new KvError('tooManyRequests');
+  publish(channel: string, payload: Payload, limits: Limits, splitter?: Splitter): Promise<void> {
+    const { timeoutMs = timeoutDefaultMs, signal } = limits;
+    const sizeBytes = overheadBytes + channel.length + Buffer.byteLength(payload);
+    const sizeClass = sizeClassOf(sizeBytes);
+    const limitBytes = sizeClass === 'large' ? largeQueueBytesMax : queueBytesMax;
+    if (this.#queuedBytes[sizeClass] >= limitBytes) throw new KvError('tooManyRequests');
     return new Promise((resolve, reject) => {
       const settle = (): void => {
         message.isSettled = true;
@@ -75,7 +104,8 @@ export class Publisher {
       const message: PendingMessage = {
         channel,
         payload,
-        sizeBytes: overheadBytes + channel.length + Buffer.byteLength(payload),
+        splitter,
+        sizeBytes,
         isSettled: false,
         isSent: false,
         resolve: () => {
@@ -93,7 +123,7 @@ export class Publisher {
       const timer = timeoutMs === Number.POSITIVE_INFINITY ? undefined : this.#db.clock.after(timeoutMs, expire);
       signal?.addEventListener('abort', abort);
       this.#queue.push(message);
-      this.#queuedBytes += message.sizeBytes;
+      this.#queuedBytes[sizeClass] += sizeBytes;
       if (!this.#isDraining) void this.#drain();
     });
   }
@@ -106,7 +136,7 @@ export class Publisher {
       await new Promise<void>((resolve) => this.#db.clock.soon(resolve));
       await this.#send(this.#takeBatch());
     }
-    debugAssert(this.#queuedBytes === 0, 'empty queue of messages holds bytes');
+    debugAssert(this.#queuedBytes.ordinary + this.#queuedBytes.large === 0, 'empty queue of messages holds bytes');
     this.#isDraining = false;
   }
 
@@ -114,8 +144,10 @@ export class Publisher {
     const batch: PendingMessage[] = [];
     const channels = new Set<string>();
     for (let sizeBytes = 0; this.#queue.length > 0 && sizeBytes < batchBytesMax && channels.size < batchChannelsMax; ) {
+      // A message that may be too large must not make the write of others fail.
+      if (batch.length > 0 && this.#queue.peek()!.sizeBytes > batchBytesMax) break;
       const message = this.#queue.shift()!;
-      this.#queuedBytes -= message.sizeBytes;
+      this.#queuedBytes[sizeClassOf(message.sizeBytes)] -= message.sizeBytes;
       if (message.isSettled) continue;
       batch.push(message);
       channels.add(message.channel);
@@ -127,7 +159,8 @@ export class Publisher {
   /** Settles every message of the batch. */
   async #send(batch: readonly PendingMessage[]): Promise<void> {
     try {
-      await this.#write(batch);
+      do await this.#write(batch);
+      while (loadFragment(batch, 'next'));
       debugAssert(
         batch.every(({ isSent, isSettled }) => isSent || isSettled),
         'message acknowledged without a write',
@@ -144,19 +177,26 @@ export class Publisher {
 
   /** Retries until the batch is committed or rejected, or none of its callers is waiting. */
   async #write(batch: readonly PendingMessage[]): Promise<void> {
+    let id: WriteId | undefined;
     let txn: Transaction | undefined;
-    /** The error of an attempt of `txn` that may have been applied. */
+    /** The error of an attempt with `id` that may have been applied. */
     let unknownOutcome: unknown;
     this.#outage = undefined;
     while (batch.some(isWaiting)) {
       const call: CallOptions =
         this.#outage === undefined ? { timeoutMs: firstAttemptMs } : { timeoutMs: timeoutDefaultMs };
       try {
-        debugAssert(txn !== undefined || unknownOutcome === undefined, 'batch that may be applied gets a new number');
-        txn ??= transactionOf(await this.#currentLease(call), batch.filter(isWaiting));
+        debugAssert(id !== undefined || unknownOutcome === undefined, 'batch that may be applied gets a new number');
+        id ??= await this.#nextWriteId(batch, call);
+        txn ??= transactionOf(id, batch.filter(isWaiting));
         await this.#db.kv.txn(txn, unknownOutcome === undefined ? call : { ...call, retry: 'always' });
         return;
       } catch (error) {
+        if (isTooLarge(error) && loadFragment(batch, 'shrink')) {
+          // The fragment keeps the ID, in case a member with a higher limit applied an earlier attempt.
+          txn = undefined;
+          continue;
+        }
         if (isTransient(error)) {
           if (txn !== undefined) unknownOutcome = error;
         } else {
@@ -165,7 +205,7 @@ export class Publisher {
           // A rejected retry says nothing about the earlier attempts.
           if (unknownOutcome !== undefined) throw unknownOutcome;
           if (!isLeaseNotFound(error)) throw error;
-          txn = undefined;
+          id = txn = undefined;
         }
         this.#outage = error;
         await sleep(this.#db.clock, retryPauseMs);
@@ -173,22 +213,35 @@ export class Publisher {
     }
   }
 
-  async #currentLease(call: CallOptions): Promise<WriteLease> {
+  async #nextWriteId(batch: readonly PendingMessage[], call: CallOptions): Promise<WriteId> {
     const nowMs = this.#db.clock.nowMs();
     if (this.#lease === undefined || nowMs >= this.#lease.replaceAtMs || this.#lease.putCount >= leasePutsMax) {
       const { id } = await this.#db.lease.grant(leaseTtl, {}, call);
       this.#lease = { id, replaceAtMs: nowMs + leaseUseMs, sequence: 0, putCount: 0 };
     }
-    return this.#lease;
+    this.#lease.putCount += new Set(batch.map(({ channel }) => channel)).size;
+    return { lease: this.#lease.id, sequence: ++this.#lease.sequence };
   }
+}
+
+function sizeClassOf(sizeBytes: number): 'ordinary' | 'large' {
+  return sizeBytes > ordinaryBytesMax ? 'large' : 'ordinary';
+}
+
+/** Replaces the payload of a batch's only message with a fragment. Returns false if there is none to write. */
+function loadFragment(batch: readonly PendingMessage[], step: keyof Splitter): boolean {
+  const message = batch.length === 1 ? batch.find(isWaiting) : undefined;
+  const fragment = message?.splitter?.[step]();
+  if (fragment !== undefined) message!.payload = fragment;
+  return fragment !== undefined;
 }
 
 function isWaiting(message: PendingMessage): boolean {
   return !message.isSettled;
 }
 
-/** Assigns the next sequence number to the messages, and returns their idempotent transaction. */
-function transactionOf(lease: WriteLease, messages: readonly PendingMessage[]): Transaction {
+/** Returns the idempotent transaction that writes the messages. */
+function transactionOf({ lease, sequence }: WriteId, messages: readonly PendingMessage[]): Transaction {
   const framesByChannel = new Map<string, Frame[]>();
   for (const [position, message] of messages.entries()) {
     const { channel, payload } = message;
@@ -196,17 +249,15 @@ function transactionOf(lease: WriteLease, messages: readonly PendingMessage[]): 
     if (!framesByChannel.has(channel)) framesByChannel.set(channel, []);
     framesByChannel.get(channel)!.push({ position, payload });
   }
-  const options = { lease: lease.id };
+  const options = { lease };
   const puts = [...framesByChannel].map(([channel, frames]) =>
     op.put(channelPrefix + channel, encodeFrames(frames), options),
   );
-  const sequenceKey = publisherPrefix + lease.id.toString(16);
-  const previous = lease.sequence++;
-  lease.putCount += puts.length;
+  const sequenceKey = publisherPrefix + lease.toString(16);
   return {
     // The writes are in the failure branch because a comparison with a missing key is false.
-    compare: [compare.value(sequenceKey, '>', sortable(previous))],
-    failure: [op.put(sequenceKey, sortable(lease.sequence), options), ...puts],
+    compare: [compare.value(sequenceKey, '>', sortable(sequence - 1))],
+    failure: [op.put(sequenceKey, sortable(sequence), options), ...puts],
   };
 }
 

@@ -79,13 +79,15 @@ export class Subscriber implements Subscription {
     );
   }
 
-  async start(): Promise<void> {
+  /** Resolves with the revision after which messages are delivered. */
+  async start(): Promise<number> {
     const { timeoutMs, signal } = this.#options;
     await this.#follower.load({ timeoutMs, signal });
     signal?.throwIfAborted();
     const close = (): void => this.close();
     signal?.addEventListener('abort', close);
     void this.#follower.follow().finally(() => signal?.removeEventListener('abort', close));
+    return this.#revision!;
   }
 
   close(): void {
