@@ -23,6 +23,7 @@ const views: Readonly<Record<string, string>> = {
   queue: 'queues?queue=emails',
   'queue-backing-off': 'queues?queue=payments',
   'queue-progress': 'queues?queue=exports',
+  'queue-completed': 'queues?queue=invoices',
   'schedule-retired': 'queues?queue=schedule:old-digest',
   'schedule-failing': 'queues?queue=schedule:backup',
   'queue-markup': 'queues?queue=webhooks',

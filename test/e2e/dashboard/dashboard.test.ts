@@ -227,10 +227,12 @@ test('shows queues and schedules using bounded reads, and renders job data as te
     '1',
     '0',
     '2',
+    '–',
     '0',
     expect.stringMatching(/^\d+ (s|min)/),
   ]);
-  expect(await cells(page, 'thumbnails')).toEqual(['thumbnails', 'idle', '0', '0', '0', '0', '1', '–']);
+  expect(await cells(page, 'thumbnails')).toEqual(['thumbnails', 'idle', '0', '0', '0', '0', '–', '1', '–']);
+  expect((await cells(page, 'invoices')).slice(2)).toEqual(['0', '0', '0', '0', '13', '0', '–']);
   expect((await cells(page, 'nightly-report'))[1]).toBe('idle');
   expect((await cells(page, 'nightly-report')).at(-1)).toContain(nextTime);
   expect((await cells(page, 'payments')).slice(1, 4)).toEqual(['! retrying', '0', '25']);
@@ -250,6 +252,12 @@ test('shows queues and schedules using bounded reads, and renders job data as te
   await page.getByRole('button', { name: 'Ready (121)' }).click();
   await expect.poll(() => page.getByRole('article').getByText('Ready since').count(), pollOptions).toBe(11);
 
+  expect(await page.getByText('Completed').count()).toBe(0);
+
+  await dashboard.go('queues?queue=invoices');
+  await page.getByRole('article', { name: 'Job invoice-21' }).waitFor();
+  expect(await dashboard.accessibilityViolations()).toEqual([]);
+
   await dashboard.go('queues?queue=webhooks');
   const job = page.getByRole('article', { name: markup });
   await job.getByText('Data', { exact: true }).click();
@@ -264,6 +272,54 @@ test('shows queues and schedules using bounded reads, and renders job data as te
 
   expect(ranges.length).toBeGreaterThan(0);
   expect(ranges.filter(({ range_end, limit, count_only }) => range_end && !limit && !count_only)).toEqual([]);
+  expect(dashboard.errors).toEqual([]);
+  await dashboard.close();
+});
+
+test('warns of jobs that could run but have no worker', needsChromium, async () => {
+  const dueMs = Date.now() - 1_000;
+  const keys = ['overdue/delayed', 'schedule:on-demand/ready', 'crashed/active'].map((path) => `queue/${path}/`);
+  await client.kv.put(`${keys[0]}${dueMs * 1_000}-4999-a`, '');
+  await client.kv.put(`${keys[1]}4999-${dueMs * 1_000}-a`, '');
+  await client.kv.put(`${keys[2]}gone/a`, '1');
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  const rows = dashboard.page.getByRole('article', { name: 'Queues without workers' }).getByRole('listitem');
+  // The paused `emails`, the delayed `reminders` and the history of `invoices` have no worker either.
+  await expect
+    .poll(() => rows.allInnerTexts(), pollOptions)
+    .toEqual(['imports: 300 waiting jobs', 'overdue: 1 waiting job', 'crashed: 1 interrupted job']);
+  for (const prefix of keys) await client.kv.delete(prefix, { prefix: true });
+  await dashboard.close();
+});
+
+test('lists completed jobs newest first, and keeps the page until it is reloaded', needsChromium, async () => {
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  const { page } = dashboard;
+  const jobs = page.getByRole('article', { name: /^Job / });
+  const ids = (): Promise<string[]> => jobs.getByRole('link').allInnerTexts();
+  const invoices = (...orders: number[]): string[] => orders.map((order) => `invoice-${order}`);
+  await dashboard.go('queues?queue=invoices');
+  await expect.poll(ids, pollOptions).toEqual(invoices(10, 21, 20, 19, 18, 17, 16, 15, 14, 13));
+  expect(await jobs.first().innerText()).toMatch(
+    /Completed at .+ 2 of 5 attempts used.+\nAdded at .+ waited \d.+ started at .+ ran for \d.+\s+An earlier attempt/,
+  );
+  for (const i of [0, 1]) await jobs.nth(i).getByText('Result', { exact: true }).click();
+  expect(await jobs.first().getByRole('region', { name: 'Job result' }).innerText()).toBe(JSON.stringify(markup));
+  expect(await jobs.getByRole('button').allInnerTexts()).toEqual(['Show all']);
+  await page.getByRole('button', { name: 'Next' }).click();
+  await expect.poll(ids, pollOptions).toEqual(invoices(12, 11, 10));
+  await page.getByRole('button', { name: 'Previous' }).click();
+  await jobs.nth(9).waitFor();
+
+  // Retention keeps the count at 13, so only the newest key shows the change.
+  const queue = new Queue(client, 'invoices', { keepCompletedCount: 13 });
+  await queue.add({}, { id: 'late' });
+  const worker = queue.work(() => {});
+  await page.getByText('More jobs have completed.').waitFor();
+  expect((await ids())[0]).toBe('invoice-10');
+  await page.getByRole('button', { name: 'Reload' }).click();
+  await expect.poll(async () => (await ids())[0], pollOptions).toBe('late');
+  await worker.close();
   expect(dashboard.errors).toEqual([]);
   await dashboard.close();
 });
@@ -348,6 +404,7 @@ test("follows a job's progress, and cancels active and waiting jobs", needsChrom
   await page.getByRole('button', { name: 'Ready (0)' }).waitFor();
   await page.getByRole('button', { name: 'Active (1)' }).click();
   const first = page.getByRole('article', { name: 'Job first' });
+  await first.getByText(/Running on .+ since \d+:\d\d:\d\d/).waitFor();
   for (const progress of [{ rows: 40 }, markup]) {
     await job.updateProgress(progress);
     await first.getByText(`Progress: ${JSON.stringify(progress)}`).waitFor();
@@ -399,6 +456,7 @@ test('pages through more queues than fit on one page', needsChromium, async () =
   const links = dashboard.page.getByRole('table', { name: 'Queues' }).getByRole('link');
   await dashboard.go('queues?namespace=many/');
   await expect.poll(() => links.allInnerTexts(), pollOptions).toEqual(names.slice(0, 50));
+  expect(await dashboard.page.getByText('Completed').count()).toBe(0);
   await dashboard.page.getByRole('button', { name: 'Next' }).click();
   await expect.poll(() => links.allInnerTexts(), pollOptions).toEqual(names.slice(50));
   await dashboard.close();

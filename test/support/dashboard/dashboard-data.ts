@@ -68,6 +68,26 @@ export async function addDeadJobs(queue: Queue, jobs: Readonly<Record<string, un
   await worker.close();
 }
 
+/** Completes 12 jobs and then the first id again, after a failed attempt. Only the history remains. */
+async function addHistory(client: Client): Promise<void> {
+  const invoices = new Queue<{ order: number }>(client, 'invoices', { keepCompletedCount: 100 });
+  const orders = Array.from({ length: 12 }, (_, i) => ({ order: 10 + i }));
+  await invoices.addAll(orders, { optionsFor: ({ order }) => ({ id: `invoice-${order}` }) });
+  const worker = invoices.work(
+    ({ data: { order }, attempt }) => {
+      if (order === 0 && attempt === 1) throw new Error('the PDF renderer timed out');
+      return order === 0 ? markup : order === 21 ? longLine.slice(0, 20_000) : { file: `${order}.pdf` };
+    },
+    { onFailed: () => {} },
+  );
+  const drained = (): Promise<boolean> =>
+    vi.waitUntil(async () => (await client.kv.get('queue/invoices/job/', { prefix: true })).count === 0, 30_000);
+  await drained();
+  await invoices.add({ order: 0 }, { id: 'invoice-10', backoffMs: 10 });
+  await drained();
+  await worker.close();
+}
+
 /** Returns the workers and schedules that keep running. */
 async function fillQueues(client: Client): Promise<{ close: (limits: { timeoutMs: number }) => Promise<void> }[]> {
   const emails = new Queue(client, 'emails');
@@ -90,6 +110,9 @@ async function fillQueues(client: Client): Promise<{ close: (limits: { timeoutMs
     new Error(markup),
   );
   await client.kv.put('queue/webhooks/dead/invalid', markup);
+  await addHistory(client);
+  await new Queue(client, 'imports').addAll(Array.from({ length: 300 }, (_, row) => ({ row })));
+  await new Queue(client, 'reminders').add({}, { delayMs: 86_400_000 });
   // Some tests kill members, which the workers would report as process warnings.
   const quiet = { onProblem: (): void => {} };
   const payments = new Queue(client, 'payments');

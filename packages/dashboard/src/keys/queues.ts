@@ -4,6 +4,7 @@
  */
 import {
   activeCount,
+  decodeClaimedAtMs,
   decodeJob,
   decodeOutcome,
   decodeProgress,
@@ -18,6 +19,7 @@ import {
   QueueKeys,
   queuesPrefix,
   type RunOutcome,
+  type StoredCompletion,
   type StoredJob,
   scheduleQueuePrefix,
 } from '@quorate/recipes/browser';
@@ -65,9 +67,14 @@ export class QueueLocation {
   }
 }
 
+export type ListedState = JobState | 'completed';
+
 export interface QueueSummary {
   readonly queue: QueueLocation;
-  readonly counts: Readonly<Record<JobState, number>>;
+  /** `completed` counts the jobs in the history, so it is 0 for a queue that keeps none. */
+  readonly counts: Readonly<Record<ListedState, number>>;
+  /** The key of the job that completed last. Later completions have smaller keys. */
+  readonly newestCompleted: ByteString | undefined;
   /** For a schedule, the processes that declare it. They have a worker only around a run. */
   readonly workers: number;
   readonly isPaused: boolean;
@@ -96,6 +103,17 @@ export interface ListedJob extends JobRecord {
   readonly entry?: PlainTxn['unchanged'][number];
   /** The worker of an active job. */
   readonly worker?: string;
+  /** When the attempt of an active job started. Workers of older releases do not store it. */
+  readonly startedAtMs?: number | undefined;
+  readonly completion?: Completion;
+}
+
+/** The outcome of a completed job. Times that are missing or invalid are undefined. */
+export interface Completion {
+  readonly result: unknown;
+  readonly addedAtMs: number | undefined;
+  readonly startedAtMs: number | undefined;
+  readonly finishedAtMs: number | undefined;
 }
 
 export interface Page<Item> {
@@ -134,7 +152,7 @@ export async function listQueues(
   return { items, next: list[limit]?.path ?? next };
 }
 
-/** Reads the state of a queue. All counts are taken at one revision. */
+/** Reads the state of a queue. The counts of unfinished and dead jobs are taken at one revision. */
 export async function readSummary(queue: QueueLocation, signal: AbortSignal): Promise<QueueSummary> {
   const { keys } = queue;
   const counted = ['job', 'ready', 'delayed', 'active', 'dead', 'worker'] as const;
@@ -144,18 +162,22 @@ export async function readSummary(queue: QueueLocation, signal: AbortSignal): Pr
     { key: queue.encode(keys.prefix + lastOutcomeKey) },
     { ...queue.range('delayed'), limit: 1 },
     { ...queue.under(processPrefix(keys)), count_only: true },
+    { ...queue.range('completed'), limit: 1, keys_only: true },
   ];
   const countRanges = counted.map((group) => ({ ...queue.range(group), count_only: true }));
-  const [[paused, lastRun, lastOutcome, nextDelayed, processes], groups] = await Promise.all([
+  const [[paused, lastRun, lastOutcome, nextDelayed, processes, history], groups] = await Promise.all([
     readRanges(ranges, signal),
     readRanges(countRanges, signal),
   ]);
   const [job = 0, ready = 0, delayed = 0, active = 0, dead = 0, workers = 0] = groups.map((group) =>
     numberOf(group?.count),
   );
+  const completed = numberOf(history?.count);
+  const newest = history?.kvs?.[0];
   return {
     queue,
-    counts: { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead },
+    counts: { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead, completed },
+    newestCompleted: newest && fromBase64(newest.key),
     workers: Math.max(workers, numberOf(processes?.count)),
     isPaused: numberOf(paused?.count) > 0,
     oldest: ready + delayed > 0 ? await readOldest(queue, signal) : undefined,
@@ -178,10 +200,10 @@ export async function readProgress(queue: QueueLocation, id: string, signal: Abo
   return kv && decodeProgress(toLossyText(fromBase64(kv.value)));
 }
 
-/** Reads one page of jobs, in the order of their keys: for waiting jobs, the processing order. */
+/** Reads one page of jobs in key order: waiting jobs in processing order, completed jobs newest first. */
 export async function readJobs(
   queue: QueueLocation,
-  { state, from }: { readonly state: JobState; readonly from: ByteString | undefined },
+  { state, from }: { readonly state: ListedState; readonly from: ByteString | undefined },
   signal: AbortSignal,
 ): Promise<Page<ListedJob>> {
   const { keys } = queue;
@@ -190,11 +212,13 @@ export async function readJobs(
   const jobs = kvs.map(async (kv): Promise<ListedJob | undefined> => {
     const key = queue.relative(kv);
     if (state === 'dead') return recordOf(key.slice(keys.list('dead').length), kv);
+    if (state === 'completed') return completedJobOf(queue, kv);
     const entry = state === 'active' ? keys.parseActive(key) : keys.parseIndex(key);
     const job = entry && (await readJob(queue, entry.id, signal));
     if (entry === undefined || job === undefined) return undefined;
     const listed = { ...job, entry: { key, modRevision: numberOf(kv.mod_revision) } };
-    return 'worker' in entry ? { ...listed, worker: entry.worker } : { ...listed, readyAtMs: entry.atMicros / 1_000 };
+    if (!('worker' in entry)) return { ...listed, readyAtMs: entry.atMicros / 1_000 };
+    return { ...listed, worker: entry.worker, startedAtMs: decodeClaimedAtMs(toLossyText(fromBase64(kv.value))) };
   });
   const items = (await Promise.all(jobs)).filter((job) => job !== undefined);
   return { items, next: more ? `${fromBase64(kvs.at(-1)!.key)}\0` : undefined };
@@ -231,6 +255,16 @@ export function recordOf(id: string, { key, value, mod_revision }: KeyValue): Jo
     modRevision: numberOf(mod_revision),
     ...decodeJob(toLossyText(fromBase64(value))),
   };
+}
+
+function completedJobOf(queue: QueueLocation, kv: KeyValue): ListedJob {
+  const { id, finishedAtMs } = queue.keys.parseCompleted(queue.relative(kv));
+  const job = recordOf(id, kv);
+  if (!job.isValid) return job;
+  const { result, addedAtMs, startedAtMs }: StoredCompletion<unknown> = job.stored;
+  const valid = (atMs: unknown): number | undefined => (typeof atMs === 'number' && atMs > 0 ? atMs : undefined);
+  const times = { addedAtMs: valid(addedAtMs), startedAtMs: valid(startedAtMs), finishedAtMs: valid(finishedAtMs) };
+  return { ...job, completion: { result, ...times } };
 }
 
 function parseLastRun(kv: KeyValue | undefined): Partial<LastRun> {

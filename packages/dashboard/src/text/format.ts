@@ -49,6 +49,12 @@ export function span(seconds: number): string {
   return rest > 0 && nextUnit !== '' ? `${amount} ${unit} ${rest} ${nextUnit}` : `${amount} ${unit}`;
 }
 
+/** Formats the interval between two times. Clocks of different hosts can make it negative, which counts as 0. */
+export function elapsed(fromMs: number, toMs: number): string {
+  const ms = Math.max(0, toMs - fromMs);
+  return ms < 1_000 ? `${count(ms)} ms` : span(ms / 1_000);
+}
+
 /** Formats a duration with only its largest unit. */
 export function roughly(seconds: number): string {
   const step = steps.find(([unit, length]) => unit !== 's' && seconds >= length);

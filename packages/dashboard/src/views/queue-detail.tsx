@@ -100,6 +100,7 @@ function Counts({ summary: { queue, counts, workers, oldest } }: { readonly summ
       <Stat label="Delayed" value={count(counts.delayed)} />
       <Stat label="Active" value={count(counts.active)} />
       <Stat label="Dead" value={count(counts.dead)} />
+      {counts.completed > 0 && <Stat label="Completed" value={count(counts.completed)} />}
       <Stat label={queue.scheduleName === undefined ? 'Workers' : 'Processes'} value={count(workers)} />
       <Stat label="Longest wait" value={oldest === undefined ? '–' : waitingTime(oldest)} />
     </dl>

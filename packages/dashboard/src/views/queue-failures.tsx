@@ -1,4 +1,4 @@
-/** The failing schedules and the dead jobs, for the first page. Shows nothing if there are none. */
+/** Queues without workers, failing schedules and dead jobs, for the first page. Shows nothing if there are none. */
 import type { ComponentChildren, VNode } from 'preact';
 import { isDenied } from '../api/gateway.ts';
 import { usePolling, useRequest } from '../components/hooks.ts';
@@ -17,10 +17,18 @@ export function QueueFailures(): VNode | null {
   if (error !== undefined && !isDenied(error))
     return <p class="muted">Queues and schedules could not be checked: {error.message}.</p>;
   if (value === undefined) return null;
-  const { schedules, queues, isPartial } = value;
+  const { schedules, queues, unattended, isPartial } = value;
   const deadTotal = queues.reduce((sum, { deadCount }) => sum + deadCount, 0);
   return (
     <>
+      <Failures title={`Queues without workers (${count(unattended.length)})`} rows={unattended}>
+        {({ waitingCount, interruptedCount }) =>
+          [
+            ...(waitingCount > 0 ? [counted(waitingCount, 'waiting job')] : []),
+            ...(interruptedCount > 0 ? [counted(interruptedCount, 'interrupted job')] : []),
+          ].join(', ')
+        }
+      </Failures>
       <Failures title={`Failing schedules (${count(schedules.length)})`} rows={schedules}>
         {({ outcome: { failedRuns, atMs, lastError } }) => (
           <>

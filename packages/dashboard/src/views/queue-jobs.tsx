@@ -1,5 +1,5 @@
-/** The jobs of a queue in one state, with their data and last errors. */
-import { type JobError, type JobErrorCause, type JobState, jobStates } from '@quorate/recipes/browser';
+/** The jobs of a queue in one state, with their data, results and last errors. */
+import { type JobError, type JobErrorCause, jobStates } from '@quorate/recipes/browser';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { ActionButton } from '../components/action.tsx';
@@ -9,25 +9,28 @@ import { Pager, usePager } from '../components/pager.tsx';
 import { LongText, Text } from '../components/text.tsx';
 import { readLatestDeadJobs, sortedDeadJobsMax } from '../keys/dead-jobs.ts';
 import {
-  type JobRecord,
+  type Completion,
   type ListedJob,
+  type ListedState,
   type Page,
   type QueueLocation,
   type QueueSummary,
   readJobs,
   readProgress,
 } from '../keys/queues.ts';
-import { clock, count, counted } from '../text/format.ts';
+import { clock, count, counted, elapsed } from '../text/format.ts';
 import { indented } from '../text/json.ts';
 import { keyUrl } from './key-url.ts';
 import { cancellation, removal, removalOfAll, retry, retryAll } from './queue-actions.tsx';
 
 const causesMax = 3;
-const titles: Readonly<Record<JobState, string>> = {
+const states: readonly ListedState[] = [...jobStates, 'completed'];
+const titles: Readonly<Record<ListedState, string>> = {
   ready: 'Ready',
   delayed: 'Delayed',
   active: 'Active',
   dead: 'Dead',
+  completed: 'Completed',
 };
 
 interface JobsProps {
@@ -38,11 +41,12 @@ interface JobsProps {
 export function Jobs({ summary, onChange }: JobsProps): VNode {
   const [state, setState] = useState(() => initialState(summary));
   const isLatestFirst = state === 'dead' && summary.counts.dead <= sortedDeadJobsMax;
+  const hasHistory = summary.counts.completed > 0 || state === 'completed';
   return (
     <Section title="Jobs">
       <fieldset class="forms">
         <legend class="visually-hidden">State</legend>
-        {jobStates.map((one) => (
+        {(hasHistory ? states : jobStates).map((one) => (
           <button key={one} type="button" aria-pressed={one === state} onClick={() => setState(one)}>
             {titles[one]} ({count(summary.counts[one])})
           </button>
@@ -60,18 +64,19 @@ export function Jobs({ summary, onChange }: JobsProps): VNode {
 }
 
 /** Prefers the states that show failures. */
-function initialState({ counts, isBackingOff }: QueueSummary): JobState {
+function initialState({ counts, isBackingOff }: QueueSummary): ListedState {
   if (counts.dead > 0) return 'dead';
   if (isBackingOff) return 'delayed';
-  return jobStates.find((state) => counts[state] > 0) ?? 'ready';
+  return states.find((state) => counts[state] > 0) ?? 'ready';
 }
 
 interface JobListProps extends JobsProps {
-  readonly state: JobState;
+  readonly state: ListedState;
   readonly isLatestFirst: boolean;
 }
 
-function JobList({ state, isLatestFirst, summary: { queue, counts }, onChange }: JobListProps): VNode {
+function JobList({ state, isLatestFirst, summary, onChange }: JobListProps): VNode {
+  const { queue, counts, newestCompleted } = summary;
   const total = counts[state];
   const pager = usePager();
   const { from } = pager;
@@ -79,13 +84,17 @@ function JobList({ state, isLatestFirst, summary: { queue, counts }, onChange }:
     (signal) => (isLatestFirst ? readLatestDeadJobs(queue, from, signal) : readJobs(queue, { state, from }, signal)),
     [from],
   );
-  // Records can be large, so they are read again only when their number changes.
-  const [loadedTotal, setLoadedTotal] = useState(total);
+  // Records can be large, so they are read again only when their number changes. The history is not,
+  // unless it was or became empty, because new jobs would displace the one that the user is reading.
+  const version = state === 'completed' ? Math.sign(total) : total;
+  const [loadedVersion, setLoadedVersion] = useState(version);
   useEffect(() => {
-    if (total === loadedTotal || request.isBusy) return;
-    setLoadedTotal(total);
+    if (version === loadedVersion || request.isBusy) return;
+    setLoadedVersion(version);
     request.reload();
-  }, [total, request.isBusy]);
+  }, [version, request.isBusy]);
+  const newestShown = state === 'completed' && from === undefined ? request.value?.items[0]?.key : undefined;
+  const hasNewer = newestShown !== undefined && newestCompleted !== undefined && newestCompleted < newestShown;
   const onDone = (): void => {
     request.reload();
     onChange();
@@ -96,6 +105,7 @@ function JobList({ state, isLatestFirst, summary: { queue, counts }, onChange }:
         <button type="button" class="small" onClick={onDone}>
           Reload
         </button>
+        {hasNewer && <span class="muted">More jobs have completed.</span>}
         {state === 'dead' && total > 0 && (
           <>
             <ActionButton action={retryAll(queue, total)} onDone={onDone} isSmall />
@@ -117,7 +127,7 @@ function JobList({ state, isLatestFirst, summary: { queue, counts }, onChange }:
                 status={statusOf(job, state)}
                 progress={state === 'active' && <Progress queue={queue} id={job.id} />}
               >
-                {state !== 'dead' && <ActionButton action={cancellation(queue, job)} onDone={onDone} isSmall />}
+                {job.entry !== undefined && <ActionButton action={cancellation(queue, job)} onDone={onDone} isSmall />}
                 {state === 'dead' && job.isValid && <ActionButton action={retry(queue, job)} onDone={onDone} isSmall />}
                 {state === 'dead' && <ActionButton action={removal(queue, job)} onDone={onDone} isSmall />}
               </Job>
@@ -130,18 +140,24 @@ function JobList({ state, isLatestFirst, summary: { queue, counts }, onChange }:
   );
 }
 
-function emptyText(state: JobState, total: number, isLaterPage: boolean): string {
+function emptyText(state: ListedState, total: number, isLaterPage: boolean): string {
   if (isLaterPage) return `There are no more ${state} jobs.`;
+  if (state === 'completed') return 'The history is empty.';
   if (total === 0) return `There are no ${state} jobs.`;
   const reason = state === 'active' ? ', or were claimed while the store was full' : '';
   return `The ${state} jobs have changed their state${reason}.`;
 }
 
-function statusOf({ readyAtMs, worker, stored: { error, failed } }: ListedJob, state: JobState): ComponentChildren {
+function statusOf(job: ListedJob, state: ListedState): ComponentChildren {
+  const { readyAtMs, worker, startedAtMs, completion } = job;
+  const { error, failed } = job.stored;
+  if (state === 'completed')
+    return completion?.finishedAtMs ? `Completed at ${clock(new Date(completion.finishedAtMs))}` : 'Completed';
   if (worker !== undefined) {
     return (
       <>
         Running on <Text text={worker} />
+        {startedAtMs !== undefined && ` since ${clock(new Date(startedAtMs))}`}
       </>
     );
   }
@@ -165,16 +181,16 @@ function Progress({ queue, id }: { readonly queue: QueueLocation; readonly id: s
 }
 
 interface JobProps {
-  readonly job: JobRecord;
+  readonly job: ListedJob;
   readonly status: ComponentChildren;
   readonly progress?: ComponentChildren;
   /** The job's action buttons. */
   readonly children?: ComponentChildren;
 }
 
-export function Job({ job: { id, key, stored, isValid }, status, progress, children }: JobProps): VNode {
+export function Job({ job: { id, key, stored, isValid, completion }, status, progress, children }: JobProps): VNode {
   const { data, error, failed, attempts, priority } = stored;
-  const json = JSON.stringify(data) ?? 'undefined';
+  const used = completion === undefined ? failed : failed + 1;
   return (
     <article class="job" aria-label={`Job ${id}`}>
       <header>
@@ -184,21 +200,46 @@ export function Job({ job: { id, key, stored, isValid }, status, progress, child
           </a>
           {isValid && (
             <div class="muted">
-              {status} · {count(failed)} of {counted(attempts, 'attempt')} used · priority {priority}
+              {status} · {count(used)} of {counted(attempts, 'attempt')} used · priority {priority}
             </div>
           )}
+          {completion !== undefined && <div class="muted">{timesOf(completion)}</div>}
         </div>
         <span class="actions">{children}</span>
       </header>
       {progress}
+      {completion !== undefined && error?.atMs !== undefined && (
+        <p class="muted">An earlier attempt failed at {clock(new Date(error.atMs))}:</p>
+      )}
       <ErrorMessages error={error} />
       <details>
         <summary>{isValid ? 'Data' : 'Stored value'}</summary>
-        <LongText label="Job data" text={isValid ? (indented(json) ?? json) : String(data)} />
+        <LongText label="Job data" text={isValid ? jsonText(data) : String(data)} />
       </details>
+      {completion?.result !== undefined && (
+        <details>
+          <summary>Result</summary>
+          <LongText label="Job result" text={jsonText(completion.result)} />
+        </details>
+      )}
       <StackTrace error={error} />
     </article>
   );
+}
+
+function timesOf({ addedAtMs, startedAtMs, finishedAtMs }: Completion): string {
+  const parts = [
+    addedAtMs && `Added at ${clock(new Date(addedAtMs))}`,
+    addedAtMs && startedAtMs && `waited ${elapsed(addedAtMs, startedAtMs)}`,
+    startedAtMs && `started at ${clock(new Date(startedAtMs))}`,
+    startedAtMs && finishedAtMs && `ran for ${elapsed(startedAtMs, finishedAtMs)}`,
+  ];
+  return parts.filter((part) => part !== undefined).join(' · ');
+}
+
+function jsonText(value: unknown): string {
+  const json = JSON.stringify(value) ?? 'undefined';
+  return indented(json) ?? json;
 }
 
 export function ErrorMessages({ error }: { readonly error: JobError | undefined }): VNode {

@@ -53,7 +53,7 @@ function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
                   label="Queues"
                   rows={queues}
                   keyOf={keyOf}
-                  columns={queueColumns}
+                  columns={queueColumns(queues)}
                   empty={`There are no queues${scope}. A queue appears once it has jobs or workers.`}
                 />
               </Section>
@@ -114,7 +114,14 @@ const nameColumn: Column<QueueSummary> = {
 };
 const stateColumn: Column<QueueSummary> = { title: 'State', cell: (summary) => <QueueState summary={summary} /> };
 
-const queueColumns: readonly Column<QueueSummary>[] = [
+const completedColumn: Column<QueueSummary> = {
+  title: 'Completed',
+  isNumber: true,
+  // A 0 would suggest that a queue without history has completed no jobs.
+  cell: ({ counts: { completed } }) => (completed > 0 ? count(completed) : '–'),
+};
+
+const queueColumns = (rows: readonly QueueSummary[]): readonly Column<QueueSummary>[] => [
   nameColumn,
   stateColumn,
   { title: 'Ready', isNumber: true, cell: ({ counts }) => count(counts.ready) },
@@ -125,6 +132,7 @@ const queueColumns: readonly Column<QueueSummary>[] = [
     isNumber: true,
     cell: ({ counts: { dead } }) => (dead > 0 ? <b class="error-text">{count(dead)}</b> : '0'),
   },
+  ...(rows.some(({ counts }) => counts.completed > 0) ? [completedColumn] : []),
   { title: 'Workers', isNumber: true, cell: ({ workers }) => count(workers) },
   { title: 'Longest wait', isNumber: true, cell: ({ oldest }) => (oldest === undefined ? '–' : waitingTime(oldest)) },
 ];
