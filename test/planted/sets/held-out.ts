@@ -163,7 +163,7 @@ const clientSide: readonly PlantedBug[] = [
     origin: 'the duplicate jobs that 0.10.0 fixed',
     fault: 'A delayed or repeated failure report requeues a job that another worker has claimed or completed.',
     file: 'packages/recipes/src/queue/job-store.ts',
-    from: 'const guards = [claim.guard, ...conditions];',
+    from: 'const guards = [...this.#isRewritable(claim), ...conditions];',
     to: 'const guards = [...conditions];',
   },
   {

@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { type ActiveJob, JobCanceledError, NoResultError, Queue } from '../queue.ts';
 import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
 
@@ -243,6 +243,24 @@ describe('updateData', () => {
       expect([seen, jobKeys()]).toEqual([['old', true, 'new', 'new'], []]);
     },
   );
+
+  test('is not undone by a worker that loses the response and then its lease', async () => {
+    const { cluster, clock, queue, loseNextResponse } = setUp();
+    await queue.add('old', { id: 'a', backoffMs: 60_000 });
+    const leases: bigint[] = [];
+    const handler = async (job: ActiveJob<string>): Promise<void> => {
+      loseNextResponse();
+      clock.after(1, () => cluster.endLease(leases[0]!));
+      await job.updateData('new');
+      fail();
+    };
+    // It does not see its registration expire, and so does not recover its own job first.
+    const db = cluster.connect(leases);
+    vi.spyOn(db.text, 'follow').mockImplementation((key, options) => cluster.db.text.follow(`${key}/none`, options));
+    new Queue<string>(db, 'tasks').work(handler, { onFailed() {}, onProblem() {} });
+    await clock.run(1_000);
+    expect(await queue.get('a')).toMatchObject({ data: 'new' });
+  });
 
   test('is not undone by a request that arrives late', async () => {
     const { cluster, clock, queue } = setUp();

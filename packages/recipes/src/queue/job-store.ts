@@ -254,7 +254,7 @@ export class JobStore<Data> {
     const place = this.#keys.index({ state: delayMs ? 'delayed' : 'ready', priority: stored.priority, atMicros, id });
     const record = JSON.stringify({ ...storedJobOf(claim), place });
     const success = [...this.#endOps(claim), op.put(this.#keys.job(id), record), op.put(place, '')];
-    return (await this.#requeue(claim, { compare: [claim.guard, ...conditions], success })).succeeded;
+    return (await this.#requeue(claim, { compare: [...this.#isRewritable(claim), ...conditions], success })).succeeded;
   }
 
   /** Gives up a claim using only deletes. Recovery requeues the job once the store has space. */
@@ -303,6 +303,11 @@ export class JobStore<Data> {
     return hasProgress ? [op.delete(key), op.delete(this.#keys.progress(id))] : [op.delete(key)];
   }
 
+  /** An update of the data may have committed without the knowledge of the caller, and must not be undone. */
+  #isRewritable({ id, guard, record }: Claim<Data>): Compare[] {
+    return [guard, compare.modRevision(this.#keys.job(id), '=', record.modRevision)];
+  }
+
   #isClaimable(indexKey: string): Compare[] {
     return [compare.version(indexKey, '>', 0), compare.version(this.#keys.paused, '=', 0)];
   }
@@ -314,7 +319,7 @@ export class JobStore<Data> {
   ): Promise<FailureResult> {
     const keys = this.#keys;
     const { id } = claim;
-    const guards = [claim.guard, ...conditions];
+    const guards = [...this.#isRewritable(claim), ...conditions];
     const backoffMs = isFinal ? undefined : backoffMsOf(failed, randomFraction());
     const atMicros = (this.#db.clock.wallMs() + (backoffMs ?? 0)) * 1_000;
     const place = keys.index({ state: 'delayed', priority: failed.priority, atMicros, id });

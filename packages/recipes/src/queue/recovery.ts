@@ -98,9 +98,7 @@ export class Recovery<Data> {
         const [active, record] = await read([key, keys.job(id)]);
         if (active === undefined) return;
         if (record === undefined) return store.deleteKey(active);
-        // A worker that the registry does not show yet may update the job's data, and then die.
-        const conditions = [isAbsent(keys.worker(worker)), compare.modRevision(record.key, '=', record.modRevision)];
-        await this.#fail(store.trackedClaim(active, record), `worker ${worker} died`, conditions);
+        await this.#fail(store.trackedClaim(active, record), `worker ${worker} died`, [isAbsent(keys.worker(worker))]);
       });
     }
   }
