@@ -229,6 +229,13 @@ describe('a waiting job', () => {
     }
   });
 
+  test('is not offered to one dead worker after another while the coordinator is free', async () => {
+    const { clock, queue, starts, workers } = await setUp(8, () => 0);
+    for (const { kill } of workers.slice(1)) kill();
+    for (const job of range(3)) await Promise.all([queue.add(job), clock.run(200)]);
+    expect(starts.map(({ worker }) => worker)).toEqual([0, 0, 0]);
+  });
+
   test('is offered again to a worker that has returned from a long job', async () => {
     const { clock, queue, starts } = await setUp(2, (job, worker) => (worker === 0 ? 60_000 : job === 3 ? 1_000 : 1));
     await queue.addAll(range(10));

@@ -192,7 +192,9 @@ export class OfferPlanner {
         if (this.#assigned - oldest >= overtakesMax) break;
         this.#assigned++;
       }
-      const taker = chooseTaker(takers, job, takers === free);
+      // After a revocation, the other peers may be dead too.
+      const isRescued = firstOffered !== undefined && takers[0]!.account === this.#own;
+      const taker = isRescued ? takers[0]! : chooseTaker(takers, job, takers === free);
       taker.account.turn = ++this.#turns;
       if (taker.account === this.#own) own.push(job);
       else {
@@ -212,7 +214,7 @@ export class OfferPlanner {
     return { own, offered };
   }
 
-  /** Returns the workers that have a free slot. */
+  /** Returns the workers that have a free slot, starting with the coordinator's. */
   #freeTakers(self: OwnSlots, peers: readonly Peer[]): Taker[] {
     const takers: Taker[] = [];
     if (self.free > 0)
