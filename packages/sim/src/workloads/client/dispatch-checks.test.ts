@@ -16,6 +16,19 @@ const missedOffers = breakWatches((response) => ({
   events: response.events.filter(({ kv }) => !String(kv?.key).endsWith('/offer') || kv!.value.length === 0),
 }));
 
+/** Makes every job look as if it had failed on one worker, which the coordinator then avoids. */
+const unfairTurns: Saboteur = (cluster) => {
+  let lastWorker = '';
+  breakWatches((response) => {
+    for (const { kv } of response.events) {
+      const [, worker] = /\/worker\/(.*)/.exec(String(kv!.key)) ?? [];
+      lastWorker = worker ?? lastWorker;
+      if (String(kv!.key).includes('/ready/')) kv!.value = Buffer.from(lastWorker);
+    }
+    return response;
+  })(cluster);
+};
+
 const revocations = often(({ requests, members }) => {
   const key = Buffer.from('app/client-dispatch/queue/q/inbox/other/offer');
   for (let i = 0; i < 10; i++) void requests.send(members[0]!, services.kv.methods.put, { key });
@@ -49,6 +62,7 @@ test.for<[what: string, saboteur: Saboteur, ...violations: string[]]>([
   ['a job that is skipped', hideEvents(/\/ready\/.*\.\d*7$/), 'was overtaken by', 'giving a job to'],
   ['unnoticed cancellations', hideEvents(/\/cancel\//), 'aborting job'],
   ['offers that never arrive', missedOffers, 'took over from the coordinator'],
+  ['a worker that is passed over', unfairTurns, 'got a second one'],
   ['frequent revocations', revocations, 'an offer was revoked'],
   ['a needless problem', problems, 'a recipe reported Error: a delay'],
   ['false results', falseResults, 'cancel() returned', 'never had the progress', 'was not stored', 'while it is paused'],

@@ -7,7 +7,7 @@ import { KvError } from '@quorate/client';
 import { Queue } from '@quorate/recipes/queue';
 import { jitter } from '../../apps/message-faults.ts';
 import { type AppContext, SimApp } from '../../apps/sim-app.ts';
-import { chance, logUniform } from '../../cluster/random.ts';
+import { chance, logUniform, pick } from '../../cluster/random.ts';
 import { BaseWorkload } from '../base-workload.ts';
 import { PrivateCluster } from './private-cluster.ts';
 
@@ -83,7 +83,8 @@ export class FullStore extends BaseWorkload {
       this.#jobs.set(data, fails ? 'failed' : 'done');
       if (fails) throw new Error('the handler failed');
     };
-    new Queue<number>(db, 'q').work(handle, { concurrency: 1 + random.below(2), onProblem: () => {} });
+    const queue = new Queue<number>(db, 'q', { keepCompletedCount: pick(random, [undefined, 2, 100]) });
+    queue.work(handle, { concurrency: 1 + random.below(2), onProblem: () => {} });
   }
 
   #drained(): Promise<void> {

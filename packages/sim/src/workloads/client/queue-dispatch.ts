@@ -1,14 +1,23 @@
 /**
  * Deep backlogs, bursts and idle periods for unequal workers, and the controls of a queue. Jobs
- * start in order and without delay, and cancellation, progress, updates and retention do what
+ * start in order and without delay, workers take turns, and cancellation, progress, updates and retention do what
  * they report.
  */
 import { sleep } from '@quorate/base';
-import { type ActiveJob, JobCanceledError, type JobCompletion, Queue, type Worker } from '@quorate/recipes/queue';
+import {
+  type ActiveJob,
+  type AddOptions,
+  JobCanceledError,
+  type JobCompletion,
+  Queue,
+  type Worker,
+} from '@quorate/recipes/queue';
 import { chance, pick } from '../../cluster/random.ts';
 import { type Actor, ClientWorkload, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 import { dataOf, QueueIndex, queuePrefix } from './queue-index.ts';
+import { Turns } from './queue-turns.ts';
+import { startStalledWorkers } from './stub-worker.ts';
 
 /** The data and the progress of a job: how many updates it has had, and by which claim the last. */
 interface Step {
@@ -53,6 +62,7 @@ export class Dispatch extends ClientWorkload {
   readonly #workers = new Set<OpenWorker>();
   /** The ready jobs by index key, and how many later ones were claimed since the workers changed. */
   readonly #ready = new Map<string, { readonly revision: number; overtakes: number }>();
+  readonly #turns = new Turns(promptMs);
   readonly #hasControls = chance(this.random, 60);
   readonly #keepDeadCount = this.random.below(3);
   /** The highest concurrency of each worker. Few slots make the bound on overtaking tight. */
@@ -68,14 +78,21 @@ export class Dispatch extends ClientWorkload {
   /** Message delays and long jobs cause a few of both. */
   readonly #takeover = this.fallback('a worker took over from the coordinator', 5);
   readonly #revocation = this.fallback('an offer was revoked', 60);
-  #bulkJobsLeft = bulkJobsMax;
+  readonly #rescued = this.sometimes('a job is added behind stalled workers', 1);
+  /** A light load shows whose turn it is. */
+  #bulkJobsLeft = pick(this.random, this.calm === undefined ? [bulkJobsMax] : [0, bulkJobsMax]);
+  #stallsLeft = this.calm !== undefined && chance(this.random, 40) ? 1 : 0;
+  #isStalled = false;
   #hasLongJob = false;
 
   start(): void {
     this.history.onRevision((changes) => {
       const violation = this.#index.apply(changes);
       this.expect(violation === undefined, () => violation!);
-      for (const change of changes) this.#applied(change, changes);
+      for (const change of changes) {
+        this.#applied(change, changes);
+        if (this.calm !== undefined) this.#checkTurns(change, changes);
+      }
     });
     this.spawn('producer', 1, (actor) => {
       const queue = this.#open(actor);
@@ -99,19 +116,48 @@ export class Dispatch extends ClientWorkload {
     const { random } = this;
     this.#expectStart();
     if (this.#index.waitingCount >= smallBacklog) return false;
+    if (this.#stallsLeft > 0 && this.isCalm && chance(random, 50)) return this.#addBehindStalledWorkers(actor, queue);
     // The order is only checked without faults, and needs a deep backlog.
     const sizes = this.calm === undefined ? [1, 1, 4, 30, 150] : [4, 150, 150];
     const size = this.phase === 'faults' ? pick(random, sizes) : 1;
     const count = Math.max(1, Math.min(size, this.#bulkJobsLeft));
     this.#bulkJobsLeft -= count;
-    const optionsFor = (): { id: string; priority: number } => {
-      const id = this.newId(actor).replaceAll('/', '-');
-      this.#jobs.set(id, { claimedSteps: new Map(), running: new Set(), handled: new Set() });
-      return { id, priority: chance(random, 5) ? 1 : 0 };
-    };
+    const optionsFor = (): AddOptions => this.#newJob(actor);
     const delayMs = count < 100 && chance(random, 25) ? random.below(1_500) : 0;
     await queue.addAll(Array(count).fill({ step: 0 }), { delayMs, backoffMs: 20, optionsFor });
     return true;
+  }
+
+  #newJob(actor: Actor): AddOptions {
+    const id = this.newId(actor).replaceAll('/', '-');
+    this.#jobs.set(id, { claimedSteps: new Map(), running: new Set(), handled: new Set() });
+    return { id, priority: chance(this.random, 5) ? 1 : 0 };
+  }
+
+  /** An idle worker must notice a job, however many workers outrank it. */
+  async #addBehindStalledWorkers(actor: Actor, queue: Queue<Step>): Promise<boolean> {
+    const registered = this.history.under(`${queuePrefix}worker/`);
+    const term = 1 + Math.max(0, ...registered.map(({ value }) => termOf(value)));
+    this.#stallsLeft--;
+    this.#isStalled = true;
+    const lease = await startStalledWorkers(actor.space, pick(this.random, [2, 40]), term);
+    const id = await queue.add({ step: 0 }, this.#newJob(actor));
+    this.#rescued();
+    this.#expectStart();
+    const { claimedSteps } = this.#jobs.get(id)!;
+    for (let i = 0; i < 35 && claimedSteps.size === 0; i++) await sleep(actor.clock, 100);
+    await actor.space.lease.revoke(lease);
+    this.context.scheduler.after(promptMs, () => (this.#isStalled = false));
+    return true;
+  }
+
+  #checkTurns(change: KeyChange, together: readonly KeyChange[]): void {
+    // The handler of a canceled job still occupies a slot.
+    const hasOrphan =
+      this.#hasControls && [...this.#jobs.values()].some(({ running, claim }) => running.size > 0 && !claim);
+    if (hasOrphan || this.#isStalled || !this.calm!.isUndisturbedSince(this.nowMs)) this.#turns.reset(this.nowMs);
+    for (const { what, hasChanged } of this.#turns.apply(change, together, this.nowMs))
+      this.expectWithin(promptMs, hasChanged, what);
   }
 
   async #cancel(actor: Actor, queue: Queue<Step>): Promise<void> {
@@ -165,6 +211,7 @@ export class Dispatch extends ClientWorkload {
       } finally {
         tracked.running.delete(job);
         open.runningCount--;
+        if (tracked.claim === undefined) this.#turns.reset(this.nowMs);
       }
     };
     const onCompleted = ({ job: { id } }: JobCompletion<Step>): void => {
@@ -263,7 +310,7 @@ export class Dispatch extends ClientWorkload {
       this.#checkUpdate(name, JSON.parse(value), JSON.parse(previous?.value ?? '{}'));
     else if (group === 'inbox' && kind === 'offer') {
       this.#revoked(value === '');
-      this.#revocation(value === '');
+      this.#revocation(value === '' && !this.#isStalled);
     } else if (group === 'inbox' && value !== undefined) {
       const { running } = this.#jobs.get(canceledId)!;
       const isAborted = (): boolean => [...running].every(({ signal }) => signal.aborted);
@@ -272,9 +319,8 @@ export class Dispatch extends ClientWorkload {
         this.expectWithin(promptMs, isAborted, `aborting job ${canceledId}`);
       this.expectWithin(4 * promptMs, () => !this.history.live.has(key), `deleting ${key}`);
     } else if (group === 'worker') {
-      const termOf = (text: string | undefined): number => JSON.parse(text || '{}').term ?? 0;
       this.#tookOver(termOf(value) > termOf(previous?.value));
-      this.#takeover(termOf(value) > termOf(previous?.value));
+      this.#takeover(termOf(value) > termOf(previous?.value) && !this.#isStalled);
       // A new coordinator starts a new count.
       for (const entry of this.#ready.values()) entry.overtakes = 0;
     }
@@ -346,4 +392,8 @@ export class Dispatch extends ClientWorkload {
       this.expectWithin(1_000 + 2 * promptMs, isTrimmed, 'deleting the oldest dead jobs');
     }
   }
+}
+
+function termOf(registration: string | undefined): number {
+  return JSON.parse(registration || '{}').term ?? 0;
 }

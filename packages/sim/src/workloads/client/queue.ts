@@ -13,12 +13,14 @@ import {
   type JobFailure,
   NoResultError,
   Queue,
+  type QueueOptions,
   UnrecoverableError,
 } from '@quorate/recipes/queue';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import { type Actor, ClientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
 import { steadyLoad } from './load-shape.ts';
+import { completedPrefix, wrongHistoryStep } from './queue-history.ts';
 import { dataOf, describeCounts, isPaused, QueueIndex, queuePrefix } from './queue-index.ts';
 import { wrongQueueStep } from './queue-steps.ts';
 import { startStubWorker } from './stub-worker.ts';
@@ -72,6 +74,8 @@ const waitingKey = /^queue\/q\/(?:ready\/\d+-|delayed\/)(\d+)-/;
 const startupMs = 2 * promptMs;
 /** Recovery waits for up to a second, then reads twice and writes. A running scan goes first. */
 const recoveryMs = 1_000 + 2 * promptMs;
+/** The longest pause between a worker's passes over the history, with three workers and one that is closing. */
+const trimPauseMs = 7_000;
 const longKeepMs = 600_000;
 
 export class Jobs extends ClientWorkload {
@@ -92,7 +96,12 @@ export class Jobs extends ClientWorkload {
   readonly #reused = this.sometimes('an ID is used again', 5);
   readonly #expired = this.sometimes('a result expires', 3);
   readonly #overlapped = this.sometimes('a worker dies before the jobs of another are recovered', 10);
-  readonly #monopolized = this.sometimes('a failing worker gets every attempt of a job', 1);
+  readonly #trimmed = this.sometimes('a completed job is deleted', 10);
+  readonly #retention: QueueOptions = pick(this.random, [
+    {},
+    { keepCompletedCount: 1 + this.random.below(4) },
+    { keepCompletedMs: 1_500, keepCompletedCount: pick(this.random, [3, undefined]) },
+  ]);
   /** Shares of the jobs that keep their result and that reuse an ID, and of the workers that close. */
   readonly #percents = {
     keep: pick(this.random, [20, 70]),
@@ -107,7 +116,10 @@ export class Jobs extends ClientWorkload {
 
   start(): void {
     this.history.onRevision((changes) => {
-      const violation = this.#index.apply(changes) ?? wrongQueueStep(this.history, changes, this.wallMs);
+      const violation =
+        this.#index.apply(changes) ??
+        wrongQueueStep(this.history, changes, this.wallMs) ??
+        wrongHistoryStep(this.history, changes, this.#retention, this.wallMs);
       this.expect(violation === undefined, () => violation!);
       for (const change of changes) this.#applied(change, changes);
     });
@@ -239,7 +251,7 @@ export class Jobs extends ClientWorkload {
 
   async #operate(actor: Actor): Promise<void> {
     const queue = new Queue<string>(actor.space, 'q');
-    const steps = [this.#retryDead, this.#retryDead, this.#remove, this.#count, this.#pause];
+    const steps = [this.#retryDead, this.#retryDead, this.#remove, this.#count, this.#listCompleted, this.#pause];
     this.repeat(actor, 'managing jobs', () => pick(this.random, steps).bind(this)(actor, queue), 2_000);
     // A pause can take effect long after its call has failed.
     while (!this.#isOver) {
@@ -277,13 +289,25 @@ export class Jobs extends ClientWorkload {
     this.expect(counts.includes(found, first), () => `the queue never had ${found} during the call`);
   }
 
+  async #listCompleted(actor: Actor, queue: Queue<string>): Promise<void> {
+    let laterMs = Number.POSITIVE_INFINITY;
+    for await (const job of queue.list('completed', { ...this.limits(actor), limit: 3 })) {
+      const { data, result, attempts, startedAtMs, finishedAtMs } = job;
+      const { end, runs } = this.#jobs.get(data)!;
+      const isOrdered = startedAtMs <= finishedAtMs && finishedAtMs <= laterMs;
+      const isRight = end === 'completed' && result === data && attempts === latestOf(runs)!.job.attempt && isOrdered;
+      this.expect(isRight, () => `the history lists ${JSON.stringify(job)}`);
+      laterMs = finishedAtMs;
+    }
+  }
+
   async #pause(actor: Actor, queue: Queue<string>): Promise<void> {
     if (this.phase === 'faults') await queue.pause(this.limits(actor));
   }
 
   /** Runs one worker after another, and closes some of them with a deadline. */
   async #work(actor: Actor): Promise<void> {
-    const queue = new Queue<string>(actor.space, 'q');
+    const queue = new Queue<string>(actor.space, 'q', this.#retention);
     this.#working.add(actor);
     while (!this.#isOver && !actor.isClosing()) {
       const concurrency = 1 + this.random.below(this.#isDeep ? 12 : 3);
@@ -459,6 +483,7 @@ export class Jobs extends ClientWorkload {
     if (group === 'paused' || (group === 'active' && value !== undefined)) this.#busyMs = this.nowMs;
     if (group === 'worker' && value === undefined) this.#expectRecovery(name!);
     this.#expired(group === 'expiry' && value === undefined);
+    this.#trimmed(group === 'completed' && value === undefined);
     const [, atMicros] = waitingKey.exec(key) ?? [];
     if (atMicros !== undefined && value !== undefined) this.#expectClaim(change, Number(atMicros));
     if (!key.startsWith(recordPrefix) || (value !== undefined && previous !== undefined)) return;
@@ -484,20 +509,34 @@ export class Jobs extends ClientWorkload {
     this.context.tally(`${job.end} jobs`);
     if (dead !== undefined) {
       job.wasDead = true;
-      // The queue does not promise that a retry reaches another worker.
-      this.#monopolized(
-        job.runs.length > 2 &&
-          job.runs.every(({ actor }) => actor.isBroken) &&
-          this.#liveWorkers().some(({ actor }) => !actor.isBroken),
-      );
       const { failed } = JSON.parse(dead.value!) as { failed: number };
       const isFinal = job.runs.some((run) => run.isUnrecoverable === true && run.job.attempt === failed);
       const isExhausted = failed === job.attempts;
       this.expect(isFinal || isExhausted, () => `job ${job.name} is dead after ${failed} of ${job.attempts} attempts`);
       return;
     }
-    const latest = job.runs.toSorted((a, b) => a.job.token - b.job.token).at(-1);
+    const latest = latestOf(job.runs);
     const isHandled = latest?.state === 'finishing' && (!job.isAtomic || job.hasEffect === true);
     this.expect(isHandled, () => `job ${job.name} was deleted, but its latest attempt did not complete it`);
+    const isRecorded = together.some(
+      (other) => other.key.startsWith(completedPrefix) && other.value && dataOf(other) === job.name,
+    );
+    const { keepCompletedCount, keepCompletedMs } = this.#retention;
+    const isKept = (keepCompletedCount ?? keepCompletedMs) !== undefined;
+    this.expect(isRecorded === isKept, () => `job ${job.name} completed ${isKept ? 'without' : 'with'} a record`);
+    if (keepCompletedCount !== undefined) this.#expectTrimmed(latest!.actor, keepCompletedCount);
   }
+
+  #expectTrimmed(actor: Actor, keepCount: number): void {
+    const records = this.history.under(completedPrefix);
+    const open = this.#liveWorkers().find((one) => one.actor === actor);
+    const isTrimmed = (): boolean =>
+      records.filter(({ key }) => this.history.live.has(key)).length <= keepCount ||
+      !this.#liveWorkers().includes(open!);
+    this.expectWithin(trimPauseMs + 2 * promptMs, isTrimmed, 'deleting the oldest completed jobs');
+  }
+}
+
+function latestOf(runs: readonly Run[]): Run | undefined {
+  return runs.toSorted((a, b) => a.job.token - b.job.token).at(-1);
 }

@@ -26,3 +26,12 @@ export async function startStubWorker(space: Namespace, { name, attempts, backof
   });
   return lease;
 }
+
+/** Registers workers that outrank all others and do nothing, like a stalled coordinator and busy peers. */
+export async function startStalledWorkers(space: Namespace, count: number, term: number): Promise<bigint> {
+  const { id: lease } = await space.lease.grant(10);
+  const registration = JSON.stringify({ slots: 1, term, sinceMs: 0, lease: `${lease}` });
+  const keys = Array.from({ length: count }, (_, i) => `${queuePrefix}worker/stalled-${i}`);
+  await Promise.all(keys.map((key) => space.kv.put(key, registration, { lease })));
+  return lease;
+}
