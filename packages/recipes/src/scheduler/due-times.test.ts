@@ -9,3 +9,12 @@ test.each([
   const first = times.next(Date.parse(start))!;
   expect([first, times.next(first)]).toEqual(expected.map(Date.parse));
 });
+
+test.each([
+  ['0/15 * * * *', [15, 30, 45, 60]],
+  ['5/20 * * * *', [5, 25, 45, 65]],
+])('a step may follow a single value: %s', (cron, expectedMinutes) => {
+  const times = new DueTimes(cron, 'UTC', 'once');
+  const minutes = [0, ...expectedMinutes.slice(0, -1)].map((minute) => times.next(minute * 60_000)! / 60_000);
+  expect(minutes).toEqual(expectedMinutes);
+});

@@ -46,6 +46,7 @@ export class DueTimes {
 
   /** The result takes 80 KB, so it is not kept. */
   #parse(): Cron {
-    return new Cron(this.cron, { timezone: this.timeZone });
+    // Other schedulers accept a step after a single value, as in `0/15`.
+    return new Cron(this.cron, { timezone: this.timeZone, sloppyRanges: true });
   }
 }
