@@ -1,8 +1,9 @@
-import { KvError, RpcError, StatusCode } from '@quorate/client';
+import { once } from 'node:events';
+import { ClosedError, KvError, RpcError, StatusCode } from '@quorate/client';
 import { describe, expect, test, vi } from 'vitest';
 import { captureWarnings, QueueCluster } from './queue/testing/queue-cluster.ts';
 import { Queue } from './queue.ts';
-import { type ActiveRun, removeSchedule, type ScheduleOptions, schedule } from './scheduler.ts';
+import { type ActiveRun, removeSchedule, type Schedule, type ScheduleOptions, schedule } from './scheduler.ts';
 
 const minuteMs = 60_000;
 const everyMinute = '* * * * *';
@@ -44,6 +45,32 @@ describe('an overdue run', () => {
     expect([await overdueMs(), problems]).toEqual([6.2 * minuteMs, [overdue]]);
     await clock.run(0.3 * minuteMs);
     expect([await overdueMs(), problems]).toEqual([0, [overdue, undefined]]);
+  });
+
+  test.each([
+    ['skip', 30 * minuteMs, 0, []],
+    ['skip', Number.POSITIVE_INFINITY, 7.5 * minuteMs, [expect.stringMatching(/overdue.*set attemptTimeoutMs/)]],
+    ['once', 30 * minuteMs, 7.5 * minuteMs, [expect.stringMatching(/overdue.*is free$/)]],
+  ] as const)(
+    'behind a long run with missed: %s and a timeout of %d ms',
+    async (missed, attemptTimeoutMs, ...expected) => {
+      const { clock, problems, start } = setUp();
+      const { overdueMs } = start({ cron: everyMinute, missed, attemptTimeoutMs }, () => new Promise(() => {}));
+      await clock.run(9 * minuteMs);
+      expect([await overdueMs(), problems]).toEqual(expected);
+    },
+  );
+
+  test('counts skipped times from the failure of an attempt that had a timeout', async () => {
+    const { clock, problems, start } = setUp();
+    const options = { attemptTimeoutMs: 6.2 * minuteMs, backoffMs: 60 * minuteMs };
+    const { overdueMs } = start({ cron: everyMinute, missed: 'skip', ...options }, ({ signal }) =>
+      once(signal, 'abort'),
+    );
+    await clock.run(8 * minuteMs);
+    expect([await overdueMs(), problems]).toEqual([0.5 * minuteMs, []]);
+    await clock.run(6 * minuteMs);
+    expect(problems).toEqual([overdue]);
   });
 
   test('causes a warning if it is enqueued but cannot start', async () => {
@@ -152,6 +179,38 @@ test('starts a worker in other processes only for a run that takes more than a s
     workerCounts.push(keysUnder(cluster, 'report/worker/').length);
   }
   expect(workerCounts).toEqual([1, 2]);
+});
+
+describe('close', () => {
+  const closeNested = async (report: Schedule, depth: number): Promise<void> =>
+    await (depth === 0 ? report.close() : closeNested(report, depth - 1));
+
+  test.each<[string, (report: Schedule) => Promise<unknown>]>([
+    ['directly', (report) => report.close()],
+    ['through many functions', (report) => closeNested(report, 20)],
+    ['together with other calls', async (report) => Promise.all([report.close(), report.lastOutcome()])],
+  ])('lets a run complete that awaits it %s', async (_, close) => {
+    const { cluster, clock, db, start } = setUp();
+    let runCount = 0;
+    const { report } = start({ cron: everyMinute }, () => close(report).then(() => runCount++));
+    await clock.run(2 * minuteMs);
+    expect([runCount, (await report.lastOutcome())?.status]).toEqual([1, 'completed']);
+    expect([await removeSchedule(db, 'report'), cluster.leases.size]).toEqual([true, 0]);
+  });
+
+  test('waits for a run that only starts it, also if a run of another schedule awaits it', async () => {
+    const { cluster, clock, db, start } = setUp();
+    const events: string[] = [];
+    const close = (): Promise<unknown> => report.close().then(() => events.push('closed'));
+    const { report } = start({ cron: everyMinute }, async () => {
+      void close();
+      await cluster.sleep(10_000);
+      events.push('ran');
+    });
+    schedule(db.namespace('other/'), 'report', { cron: '5 0 3 * * *' }, close);
+    await clock.run(minuteMs);
+    expect(events).toEqual(['ran', 'closed', 'closed']);
+  });
 });
 
 describe('runNow', () => {
@@ -265,6 +324,17 @@ describe('the schedules of one handle', () => {
     await new Queue(cluster.connect(), 'schedule:s5').add({ dueMs: 0 });
     await clock.run(2_000);
     expect([runs, problems]).toEqual([[5], []]);
+  });
+
+  test('leave no timer when the handle is closed', async () => {
+    const { cluster, clock, db, start } = declare(5);
+    const schedules = start();
+    await cluster.settle(schedules[0]!.runNow());
+    await clock.run(1_000);
+    db.close();
+    await clock.run(1);
+    expect(clock.timerCount).toBe(0);
+    await expect(schedules[0]!.runNow()).rejects.toThrow(ClosedError);
   });
 
   test('register again after their lease has expired', async () => {

@@ -181,7 +181,8 @@ export class Schedule {
     const queue = new Queue<DueTime>(db, keys.name);
     const problems: ScheduleContext['problems'] = new ProblemReports(`schedule ${name}`, onProblem);
     this.#name = name;
-    this.#context = { db, keys, queue, times, retries: { attempts, backoffMs }, problems };
+    const hasTimeout = Number(workOptions.attemptTimeoutMs) < Number.MAX_SAFE_INTEGER;
+    this.#context = { db, keys, queue, times, retries: { attempts, backoffMs }, hasTimeout, problems };
     this.#onFailed = onFailed;
     this.#outcomes = new OutcomeStore(db, keys);
     const workerOptions = parseWorkOptions<DueTime>({
@@ -193,7 +194,7 @@ export class Schedule {
     this.#dispatcher = new RunDispatcher(this.#context, this.#participant);
     const { signal } = this.#stop;
     noteDeclaration(db, name, signal);
-    this.#ended = Promise.all([this.#participant.run(signal), this.#dispatcher.run(signal)]);
+    this.#ended = this.#run(signal);
     if (this.next === undefined)
       warn(`schedule ${name} will never run: no future time matches the expression '${cron}'`);
   }
@@ -227,22 +228,17 @@ export class Schedule {
 
   /**
    * Stops starting runs in this process and waits for the current one. If a limit is reached first,
-   * the run's signal is aborted, another process retries the run, and the call rejects.
+   * the run's signal is aborted, another process retries the run, and the call rejects. A run that
+   * awaits this call is not waited for, and continues.
    */
   async close(limits: Limits = {}): Promise<void> {
     const own = parseOptions('close', limits, shutdownLimitNames);
     this.#stop.abort();
+    const closed = this.#close(own);
+    closed.catch(() => undefined);
+    if (!(await this.#participant.isAwaitedByRun())) return closed;
     await this.#ended;
-    const unregistered = this.#participant.registration.close();
-    try {
-      await this.#participant.closeWorker(own);
-      const waiting = within(this.#context.db, { timeoutMs: recordTimeoutMs }, (signal) =>
-        unlessAborted(this.#recorded, signal),
-      );
-      await waiting.catch(() => undefined);
-    } finally {
-      await unregistered;
-    }
+    await this.#participant.registration.close();
   }
 
   /** As {@link close}, for `await using`. */
@@ -259,6 +255,28 @@ export class Schedule {
   /** @internal */
   get attemptCounts(): AttemptCounts {
     return this.#context.queue.attemptCounts;
+  }
+
+  /** Resolves when the signal is aborted or the handle is closed, which only the participant notices promptly. */
+  async #run(signal: AbortSignal): Promise<void> {
+    const dispatching = new AbortController();
+    const stop = (): void => dispatching.abort();
+    signal.addEventListener('abort', stop);
+    await Promise.all([this.#participant.run(signal).then(stop), this.#dispatcher.run(dispatching.signal)]);
+  }
+
+  async #close(limits: Limits): Promise<void> {
+    await this.#ended;
+    const unregistered = this.#participant.registration.close();
+    try {
+      await this.#participant.closeWorker(limits);
+      const waiting = within(this.#context.db, { timeoutMs: recordTimeoutMs }, (signal) =>
+        unlessAborted(this.#recorded, signal),
+      );
+      await waiting.catch(() => undefined);
+    } finally {
+      await unregistered;
+    }
   }
 
   #reportFailure({ job, error, isDead }: JobFailure<DueTime>): void {

@@ -18,5 +18,7 @@ export interface ScheduleContext {
   readonly queue: Queue<DueTime>;
   readonly times: DueTimes;
   readonly retries: RetryOptions;
+  /** True if `attemptTimeoutMs` limits each attempt. */
+  readonly hasTimeout: boolean;
   readonly problems: ProblemReports<'dispatch' | 'overdue' | 'outcome' | 'participant' | 'worker'>;
 }

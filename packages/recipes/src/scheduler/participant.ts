@@ -4,6 +4,7 @@ import { ClosedError, EventType, type Limits, op, type WatchEvent } from '@quora
 import { retryDelayMs } from '@quorate/client/internal';
 import type { ActiveJob, WorkOptions } from '../queue/job.ts';
 import type { Worker } from '../queue/worker.ts';
+import { AwaitProbe } from './await-probe.ts';
 import type { DueTime, ScheduleContext } from './context.ts';
 import { Registration } from './registration.ts';
 import type { GroupMember } from './schedule-group.ts';
@@ -23,6 +24,7 @@ export class Participant implements GroupMember {
   /** How long a worker stays after its last activity. */
   readonly #idleMs: number;
   readonly #wakeup = new Wakeup();
+  readonly #probe: AwaitProbe;
   #worker: Worker<DueTime> | undefined;
   /** Includes handlers that have timed out or committed their job. */
   #runningCount = 0;
@@ -41,6 +43,7 @@ export class Participant implements GroupMember {
     this.#options = options;
     this.#idleMs = Math.min(Math.max(ttl, 1), defaultTtl) * 1_000;
     this.registration = new Registration(context, ttl, this);
+    this.#probe = new AwaitProbe(`schedule_${this.registration.id}`);
   }
 
   onChange({ type, kv }: WatchEvent): void {
@@ -85,6 +88,11 @@ export class Participant implements GroupMember {
     await this.#worker?.close(limits);
   }
 
+  /** Resolves with true if a run of this participant awaits the caller, which then must not wait for it. */
+  async isAwaitedByRun(): Promise<boolean> {
+    return this.#runningCount > 0 && (await this.#probe.isAwaitingCaller(this.#context.db.clock));
+  }
+
   async #reconcile(signal: AbortSignal): Promise<void> {
     const { db, keys, problems } = this.#context;
     this.#isStale = false;
@@ -108,7 +116,7 @@ export class Participant implements GroupMember {
     const handler: Handler = async (job) => {
       this.#runningCount++;
       try {
-        return await this.#handler(job);
+        return await this.#probe.run(() => this.#handler(job));
       } finally {
         this.#runningCount--;
       }

@@ -50,11 +50,12 @@ export class Planner {
 
   /**
    * Returns how long ago the first scheduled time without a run was, or 0. Times that
-   * `missed: 'skip'` has dropped count only while the previous run is still unfinished.
+   * `missed: 'skip'` has dropped count only after `stalledSinceMs`, which is undefined if no run is
+   * unfinished.
    */
-  overdueMs(last: LastRun | undefined, isUnfinished: boolean, nowMs: number): number {
+  overdueMs(last: LastRun | undefined, stalledSinceMs: number | undefined, nowMs: number): number {
     const doneMs = this.#doneMs(last, nowMs);
-    return Math.max(0, nowMs - (this.#times.next(isUnfinished ? doneMs : this.#skippedMs(doneMs)) ?? nowMs));
+    return Math.max(0, nowMs - (this.#times.next(this.#skippedMs(doneMs, stalledSinceMs)) ?? nowMs));
   }
 
   /** Notes that a `record` plan was stored. */
@@ -81,8 +82,8 @@ export class Planner {
   }
 
   /** Advances `doneMs` past the times that `missed: 'skip'` has dropped. */
-  #skippedMs(doneMs: number): number {
-    return this.#times.missed === 'skip' ? Math.max(doneMs, this.#activeSinceMs) : doneMs;
+  #skippedMs(doneMs: number, droppedUntilMs: number = this.#activeSinceMs): number {
+    return this.#times.missed === 'skip' ? Math.max(doneMs, droppedUntilMs) : doneMs;
   }
 
   #hasOwnExpression({ cron, timeZone, job, dueMs }: LastRun): boolean {

@@ -10,6 +10,7 @@ import { type GroupMember, ScheduleGroup } from './schedule-group.ts';
 const cleanupTimeoutMs = 1_000;
 
 export class Registration {
+  readonly id: string;
   readonly key: string;
   readonly #context: ScheduleContext;
   readonly #member: GroupMember;
@@ -21,7 +22,8 @@ export class Registration {
 
   constructor(context: ScheduleContext, ttl: number, member: GroupMember) {
     const { hostname, pid, randomUuid } = system();
-    this.key = `${processPrefix(context.keys)}${hostname()}-${pid}-${randomUuid()}`;
+    this.id = randomUuid();
+    this.key = `${processPrefix(context.keys)}${hostname()}-${pid}-${this.id}`;
     this.#context = context;
     this.#member = member;
     this.#group = ScheduleGroup.join(context.db, ttl, member);

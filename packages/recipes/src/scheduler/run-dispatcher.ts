@@ -31,8 +31,8 @@ const conflictRetriesMax = 20;
 /** The threshold of the alert `ScheduleFailing`. Runs often overlap the next time by less. */
 const overdueMaxMs = 5 * 60_000;
 const overdueMessage =
-  'a run is more than five minutes overdue, because an earlier run has not finished or no handler is free; ' +
-  'set attemptTimeoutMs if the handler can hang';
+  'a run is more than five minutes overdue, because an earlier run has not finished or no handler is free';
+const timeoutAdvice = '; set attemptTimeoutMs if the handler can hang';
 
 export class RunDispatcher {
   readonly #context: ScheduleContext;
@@ -97,14 +97,24 @@ export class RunDispatcher {
 
   #overdueMs({ last, unfinished, nowMs }: ScheduleState): number {
     const waitedMs = nowMs - (unfinished?.readyAtMs ?? nowMs);
-    return Math.max(waitedMs, this.#planner.overdueMs(last, unfinished !== undefined, nowMs));
+    return Math.max(
+      waitedMs,
+      this.#planner.overdueMs(last, unfinished && this.#stalledSinceMs(unfinished, nowMs), nowMs),
+    );
+  }
+
+  /** A run without a timeout may have hung from its start. One with a timeout stalls only between attempts. */
+  #stalledSinceMs({ state, error }: JobInfo<DueTime>, nowMs: number): number {
+    if (!this.#context.hasTimeout) return 0;
+    return state === 'active' ? nowMs : (error?.atMs ?? 0);
   }
 
   /** If no run is unfinished, the overdue one is enqueued next, or that error is the problem. */
   #reportIfOverdue(state: ScheduleState): void {
-    const { problems } = this.#context;
+    const { problems, hasTimeout } = this.#context;
     if (this.#overdueMs(state) <= overdueMaxMs) problems.clear('overdue');
-    else if (state.unfinished !== undefined) problems.report('overdue', new Error(overdueMessage));
+    else if (state.unfinished !== undefined)
+      problems.report('overdue', new Error(overdueMessage + (hasTimeout ? '' : timeoutAdvice)));
   }
 
   /** Enqueues the run that is due, if any. Returns the milliseconds until the next check. */

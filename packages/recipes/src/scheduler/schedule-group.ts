@@ -13,7 +13,7 @@ export interface GroupMember {
   readonly prefix: string;
   /** Receives the changes under the prefix, possibly twice. */
   onChange(event: WatchEvent): void;
-  /** Called when the lease is lost, or changes may have been missed. */
+  /** Called when the lease is lost, changes may have been missed, or the handle is closed. */
   wake(): void;
 }
 
@@ -103,7 +103,7 @@ export class ScheduleGroup {
     void followChanges(this.#db, prefix, stop.signal, {
       begin: () => this.#wake([prefix]),
       change: (event) => this.#route(event),
-    });
+    }).then(() => stop.signal.aborted || this.#wake([prefix]));
   }
 
   #watchAll(): void {
@@ -119,7 +119,7 @@ export class ScheduleGroup {
         this.#sharedWatch = 'denied';
         for (const prefix of this.#membersByPrefix.keys()) if (!this.#ownWatches.has(prefix)) this.#watchOne(prefix);
       },
-    });
+    }).then(() => stop.signal.aborted || this.#wake(this.#membersByPrefix.keys()));
   }
 
   #route(event: WatchEvent): void {
