@@ -15,7 +15,15 @@ import { grpcTransport } from '../transport/grpc-channel.ts';
 import { atomically } from '../values/atomically.ts';
 import { parseWatchOptions } from '../watches/watch.ts';
 import { toBuffer } from './bytes.ts';
-import { checkArgumentCount, idOf, noOptions, normalizeOptions, parseOptions, requestOf } from './check-options.ts';
+import {
+  checkArgumentCount,
+  idOf,
+  noOptions,
+  normalizeOptions,
+  parseOptions,
+  parseStrictOptions,
+  requestOf,
+} from './check-options.ts';
 
 describe('request validation', () => {
   test('rejects a string in a numeric field', () => {
@@ -61,6 +69,23 @@ test('suggests the correct name for a misspelled option', () => {
   expect(() => parseOptions('a call', { timeout: 5 }, { timeoutMs: true })).toThrow(
     'a call has no option "timeout"; it is called timeoutMs',
   );
+});
+
+test.each([
+  [
+    { timeoutMs: true, attemptTimeoutMs: true },
+    'use attemptTimeoutMs to limit each attempt, or timeoutMs to limit this call',
+  ],
+  [
+    { timeoutMs: true, loaderTimeoutMs: true },
+    'use loaderTimeoutMs to limit the loader, or timeoutMs to limit this call',
+  ],
+  [{ attemptTimeoutMs: true }, 'use attemptTimeoutMs to limit each attempt'],
+])('explains the timeouts that `timeout` may stand for: %o', (known, hint) => {
+  for (const name of ['timeout', 'timeOut'])
+    expect(() => parseStrictOptions('a call', { [name]: 5 }, known)).toThrow(
+      new TypeError(`a call has no option "${name}"; ${hint}`),
+    );
 });
 
 describe('parseOptions', () => {

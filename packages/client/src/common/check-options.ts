@@ -47,6 +47,12 @@ const synonyms: Readonly<Record<string, readonly string[]>> = {
   members: ['peers', 'nodes', 'hosts', 'endpoints'],
 };
 
+/** The options that limit a callback. Bull and others call this `timeout`, but our `timeoutMs` limits the call. */
+const callbackTimeouts: Readonly<Record<string, string>> = {
+  attemptTimeoutMs: 'each attempt',
+  loaderTimeoutMs: 'the loader',
+};
+
 /**
  * Options that were added to a function which used to warn of unknown ones. Programs may pass
  * unrelated settings with similar names, such as `memory` or `wait`, so those still only warn.
@@ -123,10 +129,17 @@ function rejectMisplaced(what: string, name: string, known: AnyOptions, elsewher
   const intended = Object.keys(known).find(
     (one) => !laterOptionNames.has(one) && isMisspelling(normalize(name), normalize(one)),
   );
-  if (intended !== undefined)
-    throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it is called ${intended}`);
-  if (elsewhere !== undefined && name in elsewhere)
-    throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it has ${Object.keys(known).join(', ')}`);
+  if (intended === undefined && !(elsewhere !== undefined && name in elsewhere)) return;
+  const hint = intended === undefined ? `it has ${Object.keys(known).join(', ')}` : `it is called ${intended}`;
+  throw new TypeError(`${what} has no option ${JSON.stringify(name)}; ${timeoutHint(name, known) ?? hint}`);
+}
+
+/** Explains the timeouts of a function that has one for a callback, if `name` may stand for it. */
+function timeoutHint(name: string, known: AnyOptions): string | undefined {
+  const option = Object.keys(callbackTimeouts).find((one) => one in known);
+  if (option === undefined || !isMisspelling(normalize(name), 'timeout')) return undefined;
+  const other = 'timeoutMs' in known ? ', or timeoutMs to limit this call' : '';
+  return `use ${option} to limit ${callbackTimeouts[option]}${other}`;
 }
 
 function copyOptions(into: Parsed, given: object, table: AnyOptions, validates: boolean): Parsed {
