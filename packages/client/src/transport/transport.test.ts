@@ -486,7 +486,9 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       );
       expect(reasons).toEqual([
         expect.stringContaining('the endpoint does not use TLS; use http://'),
-        expect.stringContaining('if the endpoint uses TLS, use https:// or set tls'),
+        expect.stringMatching(
+          /a fleet replica that is not a voter.*if the endpoint uses TLS, use https:\/\/ or set tls/,
+        ),
       ]);
     });
 
