@@ -172,6 +172,22 @@ test('a logger without `with`, such as console, gets each message with all its f
   expect(lines).toEqual([['plain'], ['more', { a: 1, b: 2, c: 3 }]]);
 });
 
+test.each([
+  [
+    "NestJS's logger gets one message per event",
+    { verbose: () => {} },
+    [["elected { name: 'a', term: 2 }"], ['plain']],
+  ],
+  ['another logger without `info` gets the fields separately', {}, [['elected', { name: 'a', term: 2 }], ['plain']]],
+])('%s', (_, extra, expected) => {
+  const calls: unknown[] = [];
+  const log = (...args: unknown[]): void => void calls.push(args);
+  const { logger } = logsOf({ debug: log, log, warn: log, error: log, ...extra });
+  logger.with({ name: 'a' }).info('elected', { term: 2 });
+  logger.warn('plain');
+  expect(calls).toEqual(expected);
+});
+
 describe('process warnings without a logger', () => {
   const warned: string[] = [];
   const listener = ({ name, message }: Error): void => void (name === 'QuorateWarning' && warned.push(message));

@@ -1,9 +1,9 @@
 import { isAbsolute } from 'node:path';
-import { Logger, Module, type OnApplicationShutdown } from '@nestjs/common';
+import { Module, type OnApplicationShutdown } from '@nestjs/common';
 import { open, Quorate } from 'quorate';
 
 function openStore(): Promise<Quorate> {
-  return open({ dataDir: dataDir(), shared: process.platform !== 'win32', logger: new Logger('quorate') });
+  return open({ dataDir: dataDir(), shared: process.platform !== 'win32' });
 }
 
 /** The build deletes its output directory, so production needs a path outside the project. */
