@@ -49,7 +49,7 @@ const nodeCheck = `{
 const plugins = [
   { name: 'old-node', generateBundle: checkNodeFirst },
   { name: 'libraries-inside', generateBundle: findInside },
-  { name: 'shared-dashboard', resolveId: resolveDashboard, generateBundle: requireDashboard },
+  { name: 'shared-dashboard', resolveId: resolveDashboard },
   compactChunks,
   referToTracedFiles,
 ];
@@ -113,7 +113,8 @@ async function writeCommonJs() {
     plugins,
     // kvctl imports modules statically that the libraries load lazily.
     checks: { ineffectiveDynamicImport: false },
-    output: { codeSplitting: { groups } },
+    // Jest runs CommonJS without support for `import()`.
+    output: { codeSplitting: { groups }, dynamicImportInCjs: false },
   });
 }
 
@@ -130,13 +131,6 @@ function writeLauncher(name, load) {
 /** All bundles share one copy of the dashboard. */
 function resolveDashboard(id) {
   return id === '@quorate/dashboard/page' ? { id: './dashboard.cjs', external: true } : undefined;
-}
-
-/** Jest runs CommonJS without support for `import()`. */
-function requireDashboard({ format }, bundle) {
-  if (format !== 'cjs') return;
-  const required = 'Promise.resolve(require("./dashboard.cjs"))';
-  rewriteChunks('load the dashboard with require', bundle, 'import("./dashboard.cjs")', required);
 }
 
 /** Rewrites the imports of bundled third-party libraries to their paths in the package. */

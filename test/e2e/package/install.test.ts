@@ -399,6 +399,13 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
       expect(node(app, '--no-warnings', flag, '-e', program)).toMatchObject({ stdout: 'function function function\n' });
   });
 
+  test('the CommonJS modules do not use import(), which Jest does not support by default', () => {
+    const dist = join(app, 'node_modules', 'quorate', 'dist');
+    const files = readdirSync(dist, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.cjs'));
+    const importing = files.filter((file) => /\bimport\(["'`]/.test(readFileSync(join(dist, file), 'utf8')));
+    expect(importing).toEqual([join('bin', 'kvd.cjs')]);
+  });
+
   test('a bundle runs with lmdb as an external', async () => {
     writeFileSync(join(app, 'source.mjs'), example);
     const output = { file: join(app, 'bundle.mjs'), codeSplitting: false };
