@@ -10,6 +10,7 @@ import { resolveCredentials } from './credentials.ts';
 import { Exit, ExitError } from './exit.ts';
 import { clientOptions, type Globals, readGlobals } from './globals.ts';
 import type { SrvRecord, Terminal } from './io.ts';
+import { noSpaceHint } from './no-space-hint.ts';
 import { Format } from './print/formats.ts';
 import { type ByteString, fromText, printable, toText } from './text/bytes.ts';
 
@@ -30,15 +31,6 @@ export interface Session {
    */
   readonly open: (instead?: Partial<Globals>) => Client;
 }
-
-const noSpaceHint = `Hint: the store has reached its quota. To discard its history and resume writes, run:
-  kvctl get anything -w json              # note "revision" in the header
-  kvctl compaction <revision> --physical
-  kvctl defrag --cluster                  # needed only on etcd
-  kvctl alarm disarm
-If it is still full, delete keys and repeat, or raise --quota-backend-bytes on the members.
-To prevent this, start kvd with --auto-compaction-on-nospace.
-`;
 
 const dataDirHint = 'Hint: KVCTL_DATA_DIR names this directory. To use endpoints, unset it or pass --endpoints.\n';
 
@@ -84,6 +76,7 @@ interface SessionOptions {
 export async function withSession(options: SessionOptions, body: (session: Session) => Promise<void>): Promise<void> {
   const globals = readGlobals(options.line, options.terminal);
   const dataDir = options.dataDir ?? (await selectedDataDir(globals, options));
+  options.terminal.target = dataDir === '' ? { ...globals, dataDir } : { dataDir };
   if (dataDir === '') return runSession(await withDiscovered(globals, options.terminal), options, body);
   const { SocketPath } = await import('@quorate/runtime');
   const socket = new SocketPath(toText(dataDir));
@@ -179,7 +172,7 @@ export function chosenFormat({ terminal, line }: { terminal: Terminal; line: Com
  * behind "context deadline exceeded".
  */
 export function explain(terminal: Terminal, error: unknown): void {
-  if (error instanceof KvError && error.code === 'noSpace') terminal.err(noSpaceHint);
+  if (error instanceof KvError && error.code === 'noSpace') terminal.err(noSpaceHint(terminal.target));
   const cause = error instanceof RpcError ? error.cause : undefined;
   if (!(cause instanceof RpcError)) return;
   terminal.err(`Warning: endpoint ${fromText(cause.endpoint)}: ${printable(cause.details)}\n`);

@@ -83,7 +83,7 @@ async function mirror(
 ): Promise<void> {
   const { client, terminal } = session;
   const { destUser: user, destPassword: password } = flags;
-  const target = session.open({
+  const connection = {
     ...(await resolveCredentials({ user, password }, terminal, 'Destination Password: ')),
     authJwtToken: '',
     endpoints: splitList(destination),
@@ -91,7 +91,9 @@ async function mirror(
     key: flags.destKey,
     cacert: flags.destCacert,
     insecureTransport: flags.destInsecureTransport,
-  });
+  };
+  terminal.target = connection;
+  const target = session.open(connection);
   const from = toBytes(flags.prefix);
   const to = toBytes(prefix);
   const there = (key: Buffer): Buffer => Buffer.concat([to, key.subarray(from.length)]);

@@ -1,0 +1,27 @@
+import { kvService, Status } from '@quorate/proto';
+import { expect, test } from 'vitest';
+import { noSpaceHint } from './no-space-hint.ts';
+import { FakeCluster } from './testing/fake-io.ts';
+
+test.each([
+  ['put a b', {}, 'kvctl'],
+  ['put a b --endpoints 127.0.0.1:1,127.0.0.1:2', {}, 'kvctl --endpoints=127.0.0.1:1,127.0.0.1:2'],
+  ['put a b', { ETCDCTL_ENDPOINTS: '127.0.0.1:1' }, 'kvctl --endpoints=127.0.0.1:1'],
+])('the hint of "%s" with %o addresses the same store', async (line, env, kvctl) => {
+  const { stderr } = await new FakeCluster()
+    .reject(kvService.methods.put, Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded')
+    .run(line, { env });
+  expect(stderr.match(/(?<=^ {2}).*(?= (?:get|compaction|defrag|alarm) )/gm)).toEqual(Array(4).fill(kvctl));
+});
+
+test('quotes a data directory, and does not defragment it', () => {
+  const hint = noSpaceHint({ dataDir: "ada's data" });
+  expect(hint).toContain(String.raw`  kvctl --data-dir='ada'\''s data' alarm disarm`);
+  expect(hint).not.toContain('defrag');
+});
+
+test('names the user without any secret', () => {
+  const hint = noSpaceHint({ user: 'root:secret', password: 'secret', authJwtToken: 'secret' });
+  expect(hint).toContain('  kvctl --user=root alarm disarm');
+  expect(hint).not.toContain('secret');
+});
