@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { type OpenOptions, op, open, type Quorate, TestClock, type Tuning } from './index.ts';
 
@@ -102,6 +103,17 @@ test.each<[string, Tuning]>([
   const db = await opening({ dataDir, tuning, logger });
   await db.text.put('a', 'b');
   expect((await db.maintenance.status()).errors).toEqual([]);
+});
+
+test('a store that fills up between two commits is reported as full', async () => {
+  const reports: string[] = [];
+  const error = (message: string): unknown => message.includes('(NOSPACE)') && reports.push(message);
+  const dataDir = mkdtempSync(join(tmpdir(), 'quorate-history-'));
+  directories.push(dataDir);
+  const db = await opening({ dataDir, tuning: { quotaBackendBytes: 1_000_000 }, logger: { ...logger, error } });
+  for (let i = 0; reports.length === 0; i++)
+    await db.bytes.put(`${i}`, Buffer.alloc(20_000)).catch(() => setImmediate());
+  expect(reports[0]).toBe('the store is full, so the cluster rejects writes (NOSPACE)');
 });
 
 describe('history size limit', () => {

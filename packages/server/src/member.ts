@@ -46,7 +46,7 @@ import { PeerAdmission } from './membership/peer-admission.ts';
 import { publish } from './membership/publish.ts';
 import { promoteWhenCaughtUp, type SelfPromotion } from './membership/self-promotion.ts';
 import type { PeerIdentity } from './peers/peer-transport.ts';
-import { activeAlarm } from './problems/active-alarm.ts';
+import { activeAlarm, usageLagMs } from './problems/active-alarm.ts';
 import { HealthMonitor } from './problems/health-monitor.ts';
 import type { Runtime } from './runtime.ts';
 import { AuthServer } from './services/auth-server.ts';
@@ -561,11 +561,15 @@ export class Member implements MemberServices {
       leases: leases.load,
       tickMs: this.config.heartbeatMs,
     });
+    let noSpaceSinceMs: number | undefined;
     consensus.onTick(() => {
       if (!live.isServing) return;
       watching.tick();
       const { alarms, store } = live.state;
-      problems.report('alarm', activeAlarm(alarms, { ...space.report, isCompacting: store.isCompacting }));
+      const usage = { ...space.report, isCompacting: store.isCompacting };
+      noSpaceSinceMs = alarms.any(AlarmType.NOSPACE) ? (noSpaceSinceMs ?? clock.nowMs()) : undefined;
+      const isUsageStale = usage.pressure === 'none' && clock.nowMs() - (noSpaceSinceMs ?? -Infinity) < usageLagMs;
+      if (!isUsageStale) problems.report('alarm', activeAlarm(alarms, usage, this.config.disarmNoSpace));
       problems.report('reads', kv.expensiveReads);
       problems.report('backups', maintenance.unfinishedBackup);
     });

@@ -6,9 +6,14 @@ import type { SpaceReport, SpaceUsage } from '../state/space-watch.ts';
 /** Store usage, whether a compaction is running, and the suggested command. */
 type Space = Pick<SpaceReport, 'pressure' | 'run'> & Pick<SpaceUsage, 'isCompacting'>;
 
+/** How long the usage may omit the writes that raised NOSPACE, because they are not committed yet. */
+export const usageLagMs = 1_000;
+
+/** `disarms` is true if the member disarms NOSPACE automatically. */
 export function activeAlarm(
   alarms: { any(type: number): boolean },
   { isCompacting, pressure, run }: Space,
+  disarms = false,
 ): Problem | undefined {
   const common = { level: 'error', solution: 'the cluster accepts writes again' } as const;
   if (alarms.any(AlarmType.CORRUPT)) {
@@ -17,6 +22,11 @@ export function activeAlarm(
     return { ...common, message, facts: { advice } };
   }
   if (!alarms.any(AlarmType.NOSPACE)) return undefined;
+  if (pressure === 'none' && disarms) {
+    const message = "a write did not fit in a member's quota, so the cluster rejects writes (NOSPACE)";
+    const advice = 'wait for the alarm to be disarmed automatically; if it recurs, delete keys or raise the quota';
+    return { ...common, message, facts: { advice } };
+  }
   const message =
     pressure === 'none'
       ? 'the cluster rejects writes (NOSPACE): space is available again, but the alarm must be disarmed'

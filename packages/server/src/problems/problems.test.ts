@@ -128,6 +128,10 @@ test('describes an active alarm and its remedy', () => {
     message: expect.stringContaining('space is available again'),
     facts: { run: 'kvctl alarm disarm' },
   });
+  expect(activeAlarm(alarms(AlarmType.NOSPACE), { ...full, pressure: 'none' }, true)).toMatchObject({
+    message: expect.stringContaining('a write did not fit'),
+    facts: { advice: expect.stringContaining('disarmed automatically') },
+  });
   const advice = (isCompacting: boolean): unknown =>
     activeAlarm(alarms(AlarmType.NOSPACE), { ...full, isCompacting, run: '' })?.facts?.['advice'];
   expect([advice(false), advice(true)]).toEqual([
