@@ -11,7 +11,7 @@ import { type Observation, observe, type PublicFunction } from './options/scenar
 
 /** A valid value of each numeric option. */
 const numbers: Readonly<Record<string, number>> = {
-  ...valued(1, 'limit pageKeys priority seed seeds clockSkewMs'),
+  ...valued(1, 'attempt limit pageKeys priority seed seeds clockSkewMs'),
   ...valued(2, 'revision startRevision ifRevision attempts concurrency points keepDeadCount keepCompletedCount'),
   ...valued(2, 'minModRevision maxModRevision minCreateRevision maxCreateRevision'),
   ...valued(3, 'voters bootstrapExpect members'),
@@ -27,7 +27,7 @@ const numbers: Readonly<Record<string, number>> = {
 };
 
 const notNumbers = new Set(
-  `signal retry endpoint requireLeader prefix fromKey end sortBy order serializable keysOnly countOnly lease prevKv
+  `data signal retry endpoint requireLeader prefix fromKey end sortBy order serializable keysOnly countOnly lease prevKv
   ignoreValue ignoreLease physical compare success failure id keys onProblem noPut noDelete progressNotify
   createdNotify fragment shouldResume after onInvalid exact parse onChange isolation prefetch linearizable isLearner
   endpoints tls username password token logger clock random transport ca cert key skipVerify serverName

@@ -35,6 +35,10 @@ const simulation = await vi.importActual<{ settingsOf(options: never, faultKinds
   '../../packages/sim/src/simulate/options.ts',
 );
 
+const { mockJob } = await vi.importActual<{ mockJob(members: never): { attempt: number } }>(
+  '../../packages/sim/src/mock-job.ts',
+);
+
 const nothing = (): void => {};
 const failing = (): never => {
   throw new Error('failed');
@@ -190,6 +194,7 @@ const handles: Functions = {
     voters: 3,
   }),
   ...methodsOf('Quorate', fleetReplica, { leave: (replica, o) => replica.leave(o) }),
+  mockJob: call((_, o) => mockJob(o).attempt),
   simulate: call((_, o) => simulation.settingsOf(o, ['member-crash']), { run: nothing }),
 };
 
