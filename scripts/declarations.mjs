@@ -170,7 +170,8 @@ function fileOf(file, specifier) {
   if (!isWorkspace(specifier)) return undefined;
   const [name, ...part] = specifier.replace('@quorate/', '').split('/');
   const { exports } = JSON.parse(readFileSync(join(packages, name, 'package.json'), 'utf8'));
-  return join(packages, name, exports[['.', ...part].join('/')].types);
+  const { types } = exports[['.', ...part].join('/')] ?? exports['./*'];
+  return join(packages, name, types.replace('*', part.join('/')));
 }
 
 /** Returns the quoted path by which the copy of `file` imports the copy of `other`. */
