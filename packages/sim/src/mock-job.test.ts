@@ -22,7 +22,11 @@ test('a handler observes the same as with a real job', async () => {
   const queue = new Queue<unknown>(db, 'tasks');
   await queue.add(data, { id: 'a' });
   let real: unknown;
-  queue.work(async (job) => (real = await observe(job)));
+  const worker = queue.work(async (job) => {
+    // The snoozed job would run again immediately.
+    worker.pause();
+    real = await observe(job);
+  });
   await cluster.clock.run(1_000);
   expect(await observe(mockJob<unknown>({ id: 'a', data }))).toEqual(real);
 });

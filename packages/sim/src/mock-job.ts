@@ -62,9 +62,9 @@ export function mockJob<Data>(members: MockJobMembers<Data>): MockJob<Data> {
     isOwner: () => compare.version(`mock-job/${id}`, signal.aborted ? '>' : '=', 0),
     finishOps: () => [],
     snooze: (delayMs: number): void => {
-      if (!Number.isFinite(delayMs) || delayMs < 0)
+      if (!Number.isFinite(delayMs))
         throw new RangeError(`delayMs must be a number of milliseconds, not ${inspect(delayMs)}`);
-      job.snoozedMs = delayMs;
+      job.snoozedMs = Math.max(delayMs, 0);
     },
     updateProgress: async (progress: unknown): Promise<boolean> => {
       if (signal.aborted) return false;
