@@ -81,7 +81,7 @@ test.for(['downtime', 'a restore'])('no adapter returns an expired entry after %
     expect([name, Boolean(await read('short')), Boolean(await read('long'))]).toEqual([name, false, true]);
 });
 
-test('unstorage works with a permission for only its items, and warns once of late expiry', async () => {
+test('the permissions of earlier releases still work, and unstorage warns once of late expiry', async () => {
   await using db = await open({ inMemory: true, listenClientUrls });
   for (const name of ['root', 'app']) {
     await db.auth.userAdd(name, 'secret');
@@ -89,8 +89,13 @@ test('unstorage works with a permission for only its items, and warns once of la
     await db.auth.userGrantRole(name, name);
   }
   await db.auth.roleGrantPermission('app', 'READWRITE', 'unstorage/', { prefix: true });
+  await db.auth.roleGrantPermission('app', 'WRITE', 'cache/', { prefix: true });
+  await db.json.put('cache/users/values/ada', { value: 1, expires: Date.now() + 60_000 });
   await db.auth.enable();
   const client = clientOf(db, { username: 'app', password: 'secret' });
+  const cache = new Cache(client, 'users', { ttl: 60 });
+  expect([await cache.delete('ada'), await cache.delete('ada')]).toEqual([true, false]);
+  cache.close();
   const warnings: string[] = [];
   const onWarning = ({ message }: Error): void => void warnings.push(message);
   process.on('warning', onWarning);

@@ -3,7 +3,16 @@
  * while its claim is held. Every `set` and `delete` revokes the claim, so a slow loader cannot
  * overwrite them with a stale value.
  */
-import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
+import {
+  ClosedError,
+  compare,
+  KvError,
+  type Limits,
+  op,
+  type ResponseWithHeader,
+  type TxnResponse,
+  type ValueSpace,
+} from '@quorate/client';
 import { isTransient, valuesOnly, withTtlLeases } from '@quorate/client/internal';
 import { isExpired } from '../shared/deadline.ts';
 import { type Claim, isHeld, releaseClaim, takeClaim } from './claims.ts';
@@ -83,10 +92,21 @@ export class StoredEntries<Value> {
 
   /** An entry that had expired does not count as deleted. */
   async delete(key: string, limits: Limits): Promise<{ readonly revision: number; readonly isDeleted: boolean }> {
-    const success = [op.delete(this.#valueKey(key), { prevKv: true }), op.delete(this.#claimKey(key))];
-    const { header, responses } = await this.#db.kv.txn({ success }, limits);
-    const deleted = responses[0]?.responseDeleteRange?.prevKvs[0];
-    const isDeleted = deleted !== undefined && !isExpired(this.#db.clock, this.parse(deleted)?.entry.expires);
+    const send = (prevKv: boolean): Promise<ResponseWithHeader<TxnResponse>> =>
+      this.#db.kv.txn(
+        { success: [op.delete(this.#valueKey(key), { prevKv }), op.delete(this.#claimKey(key))] },
+        limits,
+      );
+    const { header, responses } = await send(true).catch((error: unknown) => {
+      // A user who only invalidates entries needs no permission to read them.
+      if (error instanceof KvError && error.code === 'permissionDenied') return send(false);
+      throw error;
+    });
+    const {
+      deleted,
+      prevKvs: [previous],
+    } = responses[0]!.responseDeleteRange!;
+    const isDeleted = deleted > 0 && !isExpired(this.#db.clock, previous && this.parse(previous)?.entry.expires);
     return { revision: header.revision, isDeleted };
   }
 
