@@ -20,6 +20,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['steady-memory', { summary: 'RSS under a light, steady load: embedded, with `thread`, and as kvd' }],
   ['startup', { summary: 'startup time without a saved index, with 1 and 10 million keys' }],
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
+  ['queue-history', { summary: 'time to list a page of completed jobs as their number grows, compared with BullMQ' }],
   ['pubsub', { summary: 'throughput and latency of pub/sub, compared with Redis' }],
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
   ['pauses', { summary: 'put latency during compaction, defragmentation and backups' }],

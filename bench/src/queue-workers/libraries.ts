@@ -10,6 +10,8 @@ export interface Target {
   readonly ports: readonly number[];
   /** The built checkout whose queue is used. Without it, BullMQ is. */
   readonly checkout?: string;
+  /** The number of completed jobs to keep. Default: none. */
+  readonly keepCount?: number | undefined;
 }
 
 export interface JobData {
@@ -21,6 +23,8 @@ export interface QueueConnection {
   addAll(jobs: readonly JobData[]): Promise<unknown>;
   /** Starts a worker, which {@link close} stops. */
   work(handler: (job: JobData) => Promise<void>, concurrency: number): Promise<unknown>;
+  /** Reads the newest completed jobs, and returns their number. */
+  listCompleted(limit: number): Promise<number>;
   close(): Promise<void>;
 }
 
@@ -31,12 +35,12 @@ export function connect(target: Target): Promise<QueueConnection> {
   return target.checkout === undefined ? connectBullMq(target) : connectQuorate(target, target.checkout);
 }
 
-async function connectQuorate({ queue: name, ports }: Target, checkout: string): Promise<QueueConnection> {
+async function connectQuorate({ queue: name, ports, keepCount }: Target, checkout: string): Promise<QueueConnection> {
   const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(join(checkout, 'packages', path)).href);
   const { Client } = await load<typeof client>('client/dist/index.js');
   const { Queue } = await load<typeof recipe>('recipes/dist/queue.js');
   const db = new Client({ endpoints: ports.map((port) => `127.0.0.1:${port}`) });
-  const queue = new Queue<JobData>(db, name);
+  const queue = new Queue<JobData>(db, name, keepCount === undefined ? {} : { keepCompletedCount: keepCount });
   let worker: recipe.Worker<JobData> | undefined;
   return {
     add: (job) => queue.add(job),
@@ -45,6 +49,11 @@ async function connectQuorate({ queue: name, ports }: Target, checkout: string):
       worker = queue.work(({ data }) => handler(data), { concurrency });
       return queue.counts();
     },
+    listCompleted: async (limit) => {
+      let count = 0;
+      for await (const _ of queue.list('completed', { limit })) count++;
+      return count;
+    },
     close: async () => {
       await worker?.close();
       db.close();
@@ -52,11 +61,10 @@ async function connectQuorate({ queue: name, ports }: Target, checkout: string):
   };
 }
 
-/** Like quorate's queue, it deletes completed jobs. */
-async function connectBullMq({ queue: name, ports }: Target): Promise<QueueConnection> {
+async function connectBullMq({ queue: name, ports, keepCount }: Target): Promise<QueueConnection> {
   const [{ Queue, Worker }, { Redis }] = await Promise.all([import('bullmq'), import('ioredis')]);
   const connection = new Redis({ host: '127.0.0.1', port: ports[0]!, maxRetriesPerRequest: null });
-  const queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete: true } });
+  const queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete: keepCount ?? true } });
   let worker: InstanceType<typeof Worker<JobData>> | undefined;
   return {
     add: (job) => queue.add('job', job),
@@ -68,6 +76,7 @@ async function connectBullMq({ queue: name, ports }: Target): Promise<QueueConne
       worker = new Worker<JobData>(name, ({ data }) => handler(data), { connection, concurrency });
       return worker.waitUntilReady();
     },
+    listCompleted: async (limit) => (await queue.getCompleted(0, limit - 1)).length,
     close: async () => {
       await worker?.close();
       await queue.close();

@@ -4,7 +4,7 @@
  *
  *   npm run bench -- queue-workers [--cases backlog,light,concurrent] [--members 1,3]
  *     [--workers 10,100] [--processes 1] [--baseline CHECKOUT] [--job-ms 10] [--turns 3]
- *     [--seconds 1] [--warm-up 1.5] [--directory DIR] [--output DIR]
+ *     [--keep-completed COUNT] [--seconds 1] [--warm-up 1.5] [--directory DIR] [--output DIR]
  *
  *   backlog     adds jobs in bulk, and waits until the workers have processed them
  *   light       adds 40 jobs/s
@@ -13,6 +13,7 @@
  * It needs `redis-server`. With three members, a proxy adds 2 ms to each round trip: between
  * members, and from clients to the members and to Redis. `--processes` spreads the workers over
  * that many processes. `--baseline` adds the queue of another built checkout, on the same servers.
+ * `--keep-completed` makes quorate and BullMQ keep that many completed jobs, but not the baseline.
  * CPU time is that of the servers and the workers.
  */
 import { tmpdir } from 'node:os';
@@ -57,6 +58,7 @@ const { values } = parseArgs({
     workers: { type: 'string', default: '10,100' },
     processes: { type: 'string', default: '1' },
     baseline: { type: 'string' },
+    'keep-completed': { type: 'string' },
     'job-ms': { type: 'string', default: '10' },
     turns: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '1' },
@@ -67,6 +69,7 @@ const { values } = parseArgs({
 });
 const lightJobsPerSecond = 40;
 const jobMs = Number(values['job-ms']);
+const keepCount = values['keep-completed'] === undefined ? undefined : Number(values['keep-completed']);
 const loads = choose('case', values.cases, caseNames).flatMap((name): Load[] =>
   name === 'concurrent'
     ? [{ name, workers: 1, concurrency: 100 }]
@@ -84,8 +87,8 @@ for (const members of choose('cluster size', values.members, ['1', '3'])) {
       const producer = await connect(target);
       contenders.push({ name, producer, pool: new WorkerPool(target, Number(values.processes)), serverPids });
     };
-    await add('quorate', { queue: 'own', ports: kvd.ports, checkout: root }, kvd.pids);
-    await add('BullMQ', { queue: 'jobs', ports: redis.ports }, redis.pids);
+    await add('quorate', { queue: 'own', ports: kvd.ports, checkout: root, keepCount }, kvd.pids);
+    await add('BullMQ', { queue: 'jobs', ports: redis.ports, keepCount }, redis.pids);
     if (values.baseline !== undefined)
       await add('baseline', { queue: 'baseline', ports: kvd.ports, checkout: resolve(values.baseline) }, kvd.pids);
     process.stderr.write(`${members} members: a round trip to Redis takes ${stores.roundTripMs.toFixed(2)} ms\n`);
