@@ -208,7 +208,7 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
         needsServer,
         async (context) => {
           const { name, db, queues } = await connect('mixed', context);
-          const both = [queues.old, queues.new];
+          const both = [queues.old, new Queue<number>(db, name, { keepCompletedCount: 1_000 })];
           for (const [i, queue] of both.entries()) {
             await queue.add(-1 - i, { backoffMs: 1 });
             const started = new Deferred<void>();
@@ -221,12 +221,14 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
           await queues.old.addAll(range(0, 30), { backoffMs: 1 });
           await queues.old.addAll(range(30, 10), { backoffMs: 1, delayMs: 1, priority: 2 });
           const done: number[] = [];
+          const doneByNew: number[] = [];
           const busy = new Set<number>();
           const workers = [...both, ...both].map((queue, i) =>
             queue.work(
               async ({ data, attempt }) => {
                 if (data >= 0 && data % 10 === 0 && attempt === 1) throw new Error('failed');
                 done.push(data);
+                if (queue !== queues.old) doneByNew.push(data);
                 // Every worker must get a job while the others are busy.
                 if (busy.add(i).size < 4) await vi.waitUntil(() => busy.size === 4, soon);
               },
@@ -238,6 +240,9 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
           await context.expect.poll(() => queues.old.counts(), soon).toEqual(noJobs);
           await Promise.all(workers.map((worker) => worker.close()));
           expect([done.sort((a, b) => a - b), busy.size]).toEqual([range(-2, 82), 4]);
+          const recorded: number[] = [];
+          for await (const { data } of queues.new.list('completed')) recorded.push(data);
+          expect(recorded.sort()).toEqual(doneByNew.sort());
         },
       );
 
