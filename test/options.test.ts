@@ -37,8 +37,9 @@ const notNumbers = new Set(
   peerKeyFile peerTrustedCaFile peerCertAllowedCn join rejoinAfterDataLoss autoPromote initialAdvertisePeerUrls
   embedded faults setup run check address realm servesSubrealms servesBelow spareFor user certificateExpiresAt
   certificateEndsAt reportsReady onRole onDeadline failed from onMove onStoreError ifExists optionsFor onCompleted
-  onFailed onGap cron timeZone missed userOf base waitForTimedOutHandlers waitForQuorum defaultJobOptions zone
-  includeCompleted`.split(/\s+/),
+  onFailed onGap cron timeZone missed userOf base waitForTimedOutHandlers waitForQuorum defaultJobOptions zone`.split(
+    /\s+/,
+  ),
 );
 
 /** These reject an unset value, whose default would select localhost or drop a condition. */

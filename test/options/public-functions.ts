@@ -253,6 +253,11 @@ const recipes: Functions = {
     counts: (queue, o) => queue.counts(o),
     exportMetrics: (queue, o) => exportMetrics([queue], o),
   }),
+  ...methodsOf('JobHistory', async (context) => (await queueWithJob(context)).history, {
+    get: (history, o) => history.get('job', o),
+    list: (history, o) => history.list(o),
+    clear: (history, o) => history.clear(o),
+  }),
   'new Queue': call((db, o) => new Queue(db, 'q', o).add(5)),
   'new Queue, defaultJobOptions': call((db, o) => new Queue(db, 'q', { defaultJobOptions: o }).add(5)),
   'Queue.addAll, optionsFor': {

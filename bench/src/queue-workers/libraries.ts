@@ -51,7 +51,7 @@ async function connectQuorate({ queue: name, ports, keepCount }: Target, checkou
     },
     listCompleted: async (limit) => {
       let count = 0;
-      for await (const _ of queue.list('completed', { limit })) count++;
+      for await (const _ of queue.history.list({ limit })) count++;
       return count;
     },
     close: async () => {

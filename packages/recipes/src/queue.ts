@@ -4,8 +4,6 @@
  * @module queue
  */
 
-import { setMaxListeners } from 'node:events';
-import { inspect } from 'node:util';
 import { unlessAborted } from '@quorate/base';
 import type { Limits, RequestOp, ValueSpace } from '@quorate/client';
 import {
@@ -19,12 +17,13 @@ import {
   trace,
   traceSync,
   warn,
-  within,
 } from '@quorate/client/internal';
+import { type ListOptions, listJobs, listNames, withLimits } from './queue/calls.ts';
 import { DuplicateJobError } from './queue/errors.ts';
-import { type CompletedJob, History, keepsCompleted } from './queue/history.ts';
+import { keepsCompleted } from './queue/history.ts';
 import type { ActiveJob, QueueOptions, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
+import { JobHistory } from './queue/job-history.ts';
 import { JobResults } from './queue/job-results.ts';
 import { activeCount, type JobState, QueueKeys } from './queue/keys.ts';
 import {
@@ -46,6 +45,7 @@ import { callLimits } from './shared/call-limits.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
 
+export type { ListOptions } from './queue/calls.ts';
 export {
   DuplicateJobError,
   JobCanceledError,
@@ -53,9 +53,9 @@ export {
   NoResultError,
   UnrecoverableError,
 } from './queue/errors.ts';
-export type { CompletedJob } from './queue/history.ts';
 export type { ActiveJob, Job, JobCompletion, JobFailure, JobHandler, QueueOptions, WorkOptions } from './queue/job.ts';
 export type { JobInfo } from './queue/job-admin.ts';
+export type { CompletedJob, JobHistory } from './queue/job-history.ts';
 export type { JobState } from './queue/keys.ts';
 export type { JobError, JobErrorCause, JobOptions } from './queue/stored-job.ts';
 export type { AttemptTraceEvent, JobTraceEvent } from './queue/tracing.ts';
@@ -85,32 +85,10 @@ export interface AddAllOptions<Data> extends JobOptions, Limits {
   readonly optionsFor?: ((data: Data) => AddOptions) | undefined;
 }
 
-/** Options of {@link Queue.get}. */
-export interface GetOptions extends Limits {
-  /** If no job with the id is waiting, active or dead, returns the latest completed one that is kept. */
-  readonly includeCompleted: boolean;
-}
-
-/** What {@link Queue.list} yields for a state. */
-export type ListedJob<Data, State> = [State] extends [JobState]
-  ? JobInfo<Data>
-  : CompletedJob<Data> | (State extends JobState ? JobInfo<Data> : never);
-
-/** Options of {@link Queue.list}. `timeoutMs` limits each request. */
-export interface ListOptions extends Limits {
-  /** The maximum number of jobs. Default: all. */
-  readonly limit?: number | undefined;
-}
-
 /** Options of {@link Queue.clear}. */
 export interface ClearOptions extends Limits {
-  /** Default: `ready`, `delayed` and `dead`. */
+  /** Default: all states except `active`. */
   readonly state?: JobState | undefined;
-}
-
-/** Options of {@link Queue.clear} that delete the completed jobs. */
-export interface ClearCompletedOptions extends Limits {
-  readonly state: 'completed';
 }
 
 /** A job that is added by running its operations in a transaction. */
@@ -137,18 +115,14 @@ export interface JobCounts {
   readonly delayed: number;
   readonly active: number;
   readonly dead: number;
-  /** Missing if the queue has no completed jobs, and this object has no option to keep them. */
+  /** The jobs in {@link Queue.history}. Missing if there are none, and this object has no option to keep them. */
   readonly completed?: number;
 }
 
 const addNames: OptionTable<AddCallOptions> = { ...jobNames, ...limitNames, ifExists: ['skip', 'reject'] };
 const prepareNames: OptionTable<PrepareOptions> = { ...jobNames, ifExists: ['skip'] };
 const addAllNames: OptionTable<AddAllOptions<unknown>> = { ...jobNames, ...limitNames, optionsFor: true };
-const getNames: OptionTable<GetOptions> = { ...limitNames, includeCompleted: 'flag' };
-const listNames: OptionTable<ListOptions> = { ...limitNames, limit: 'number' };
-const clearNames: OptionTable<ClearOptions | ClearCompletedOptions> = { ...limitNames, state: true };
-/** Records can be large, so they are listed in small pages. */
-const recordPageSize = 50;
+const clearNames: OptionTable<ClearOptions> = { ...limitNames, state: true };
 /** Describes `add` to callers who may have passed a job name first. */
 const namelessAdd = 'add(data, options), which unlike BullMQ takes no job name,';
 const duplicateWarning =
@@ -169,6 +143,8 @@ const duplicateWarning =
  */
 // biome-ignore lint/suspicious/noExplicitAny: data of type unknown would need a cast.
 export class Queue<Data = any> {
+  /** The completed jobs, if workers keep them. */
+  readonly history: JobHistory<Data>;
   /** @internal Covers the workers that this object has started. */
   readonly attemptCounts: AttemptCounts = { completed: 0, failed: 0 };
   readonly #db: ValueSpace;
@@ -176,7 +152,6 @@ export class Queue<Data = any> {
   readonly #options: QueueOptions;
   readonly #producer: Producer;
   readonly #admin: JobAdmin<Data>;
-  readonly #history: History<Data>;
   readonly #warnings = new Set<string>();
 
   /** Queues with the same name share their jobs, across all processes. */
@@ -190,7 +165,7 @@ export class Queue<Data = any> {
     this.#keys = new QueueKeys(checkName('a queue', name));
     this.#producer = new Producer(db, this.#keys, keepsCompleted(this.#options));
     this.#admin = new JobAdmin(db, this.#keys);
-    this.#history = new History(db, this.#keys);
+    this.history = new JobHistory(db, this.#keys);
   }
 
   /**
@@ -255,7 +230,7 @@ export class Queue<Data = any> {
     // Limits cost a signal per job.
     if (timeoutMs === undefined && callerSignal === undefined)
       return putMany(jobs, (data, holds) => add(data, {}, holds));
-    await this.#withLimits(options, (call) =>
+    await withLimits(this.#db, options, (call) =>
       unlessAborted(
         putMany(jobs, (data, holds) => add(data, call, holds)),
         call.signal,
@@ -288,7 +263,7 @@ export class Queue<Data = any> {
   result<Result = unknown>(id: string, limits?: Limits): Promise<Result>;
   async result(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<unknown> {
     const own = callLimits('result(id, options)', limits, extra);
-    return this.#withLimits(own, (call) => new JobResults(this.#db, this.#keys).wait(toJobId(id), call));
+    return withLimits(this.#db, own, (call) => new JobResults(this.#db, this.#keys).wait(toJobId(id), call));
   }
 
   /**
@@ -304,56 +279,29 @@ export class Queue<Data = any> {
     });
   }
 
-  /** Also finds a job that is kept by `keepCompletedMs` or `keepCompletedCount`. */
-  get(id: string, options: GetOptions): Promise<JobInfo<Data> | CompletedJob<Data> | undefined>;
-  /** Returns a waiting, active or dead job. */
+  /** Returns a waiting, active or dead job. Completed jobs are in {@link history}, if they are kept. */
   get(id: string, limits?: Limits): Promise<JobInfo<Data> | undefined>;
-  async get(
-    id: string,
-    options: Partial<GetOptions> = {},
-    ...extra: unknown[]
-  ): Promise<JobInfo<Data> | CompletedJob<Data> | undefined> {
-    const own = callLimits('get(id, options)', options, extra, getNames);
-    return this.#withLimits(own, async (call) => {
-      const job = await this.#admin.get(toJobId(id), call);
-      return job ?? (own.includeCompleted ? this.#history.get(toJobId(id), call) : undefined);
-    });
+  async get(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<JobInfo<Data> | undefined> {
+    const own = callLimits('get(id, options)', limits, extra);
+    return withLimits(this.#db, own, (call) => this.#admin.get(toJobId(id), call));
   }
 
-  /** `completed` lists the jobs that are kept by `keepCompletedMs` or `keepCompletedCount`, newest first. */
-  list<State extends JobState | 'completed'>(
-    state: State,
-    options?: ListOptions,
-  ): AsyncGenerator<ListedJob<Data, State>, void, undefined>;
   /**
    * Lists the jobs in one state: ready jobs by priority and age, delayed jobs by due time. The list
    * is not a snapshot, so it may miss or repeat a job that changes state.
    */
   list(state: JobState, options?: ListOptions): AsyncGenerator<JobInfo<Data>, void, undefined>;
   list(
-    state: JobState | 'completed',
+    state: JobState,
     options: ListOptions = {},
     ...extra: unknown[]
-  ): AsyncGenerator<JobInfo<Data> | CompletedJob<Data>, void, undefined> {
+  ): AsyncGenerator<JobInfo<Data>, void, undefined> {
     return eagerGenerator(() => this.#list(state, callLimits('list(state, options)', options, extra, listNames)));
   }
 
-  async *#list(
-    state: JobState | 'completed',
-    options: ListOptions,
-  ): AsyncGenerator<JobInfo<Data> | CompletedJob<Data>, void, undefined> {
-    const { limit = Number.POSITIVE_INFINITY, ...call } = options;
+  async *#list(state: JobState, options: ListOptions): AsyncGenerator<JobInfo<Data>, void, undefined> {
     checkState(state);
-    if (!(Number.isInteger(limit) && limit > 0) && limit !== Number.POSITIVE_INFINITY)
-      throw new RangeError(`limit must be an integer above 0, not ${inspect(limit)}`);
-    let count = 0;
-    const pageSize = Math.min(limit, recordPageSize);
-    for await (const job of state === 'completed'
-      ? this.#history.list(pageSize, call)
-      : this.#admin.list(state, pageSize, call)) {
-      yield job;
-      if (++count === limit) return;
-    }
+    yield* listJobs(options, (pageSize, call) => this.#admin.list(state, pageSize, call));
   }
 
   /**
@@ -384,7 +332,7 @@ export class Queue<Data = any> {
   retry(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
   async retry(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('retry(id, options)', limits, extra);
-    return this.#isId('retry', id) && this.#withLimits(own, (call) => this.#admin.retry(toJobId(id), call));
+    return this.#isId('retry', id) && withLimits(this.#db, own, (call) => this.#admin.retry(toJobId(id), call));
   }
 
   /** Deletes a waiting or dead job. Returns false if the job is active or does not exist. */
@@ -393,7 +341,7 @@ export class Queue<Data = any> {
   remove(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
   async remove(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('remove(id, options)', limits, extra);
-    return this.#isId('remove', id) && this.#withLimits(own, (call) => this.#admin.remove(toJobId(id), call));
+    return this.#isId('remove', id) && withLimits(this.#db, own, (call) => this.#admin.remove(toJobId(id), call));
   }
 
   /**
@@ -405,25 +353,22 @@ export class Queue<Data = any> {
   cancel(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
   async cancel(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('cancel(id, options)', limits, extra);
-    return this.#withLimits(own, (call) => this.#admin.cancel(toJobId(id), call));
+    return withLimits(this.#db, own, (call) => this.#admin.cancel(toJobId(id), call));
   }
 
-  /** Deletes the completed jobs that are kept, and returns their number. It works in a full store. */
-  clear(options: ClearOptions | ClearCompletedOptions): Promise<number>;
   /**
    * Deletes all waiting and dead jobs, or those in one state, and returns their number. It works in
    * a full store. Handlers of deleted active jobs keep running, but their `isOwner()` fails.
    */
   clear(options?: ClearOptions): Promise<number>;
-  async clear(given: ClearOptions | ClearCompletedOptions = {}, ...extra: unknown[]): Promise<number> {
+  async clear(given: ClearOptions = {}, ...extra: unknown[]): Promise<number> {
     const options = callLimits('clear(options)', given, extra, clearNames);
     // Delayed jobs go first, because workers may promote them.
     const states = options.state === undefined ? (['delayed', 'ready', 'dead'] as const) : [options.state];
     for (const state of states) checkState(state);
-    return this.#withLimits(options, async (call) => {
+    return withLimits(this.#db, options, async (call) => {
       let removed = 0;
-      for (const state of states)
-        removed += await (state === 'completed' ? this.#history.clear(call) : this.#admin.clear(state, call));
+      for (const state of states) removed += await this.#admin.clear(state, call);
       return removed;
     });
   }
@@ -515,16 +460,5 @@ export class Queue<Data = any> {
   /** Returns undefined if additions are not traced. */
   #traceEvent(id: string): JobTraceEvent | undefined {
     return addChannel.hasSubscribers ? { queue: this.#keys.name, id, traceContext: {} } : undefined;
-  }
-
-  /** Applies the limits to a whole operation. `timeoutMs` also overrides the client's default. */
-  #withLimits<T>(
-    { timeoutMs, signal }: Limits,
-    body: (call: Limits & { signal: AbortSignal }) => Promise<T>,
-  ): Promise<T> {
-    return within(this.#db, { timeoutMs, signal }, (limit) => {
-      setMaxListeners(0, limit);
-      return body({ timeoutMs, signal: limit });
-    });
   }
 }

@@ -241,7 +241,7 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
           await Promise.all(workers.map((worker) => worker.close()));
           expect([done.sort((a, b) => a - b), busy.size]).toEqual([range(-2, 82), 4]);
           const recorded: number[] = [];
-          for await (const { data } of queues.new.list('completed')) recorded.push(data);
+          for await (const { data } of queues.new.history.list()) recorded.push(data);
           expect(recorded.sort()).toEqual(doneByNew.sort());
         },
       );

@@ -61,7 +61,6 @@ export const laterOptionNames: ReadonlySet<string> = new Set([
   'clockSkewMs',
   'defaultJobOptions',
   'embedded',
-  'includeCompleted',
   'keepCompletedCount',
   'keepCompletedMs',
   'keepDeadCount',

@@ -25,6 +25,8 @@ export interface Claim<Data> {
   readonly key: string;
   /** True if the job may have a key under `progress/`, which ends with the claim. */
   readonly hasProgress?: boolean;
+  /** True if the job is run again, because its handler could not commit it along with its history. */
+  readonly omitsHistory?: boolean;
 }
 
 /** `unchanged`: the record is still as it was claimed. `unknown`: the history is compacted or cannot be read. */

@@ -86,6 +86,16 @@ describe('fairness', () => {
     expect(await queue.counts()).toMatchObject({ active: 6, dead: 0 });
   });
 
+  test('a retry does not alternate between two failing workers', async () => {
+    const durationMs = (_: number, worker: number): number => {
+      if (worker > 0) throw new Error('unknown kind of job');
+      return 60_000;
+    };
+    const { clock, queue } = await setUp(3, durationMs, { concurrency: 10 });
+    for (const job of range(5)) await Promise.all([queue.add(job, { attempts: 3, backoffMs: 10 }), clock.run(100)]);
+    expect(await queue.counts()).toMatchObject({ active: 5, dead: 0 });
+  });
+
   test('a retry avoids its worker although the coordinator has changed', async () => {
     const durationMs = (job: number): number => {
       if (job === 1) throw new Error('failed');
@@ -193,6 +203,21 @@ describe('a waiting job', () => {
     await queue.add(-1, options);
     await clock.run(('delayMs' in options ? options.delayMs : 0) + 2_000);
     expect(starts.at(-1)).toMatchObject({ job: -1, worker: 11 });
+  });
+
+  test.each([
+    ['a closing worker has put back', 2_000],
+    ['was prepared long before its commit', 5_000],
+  ])('that %s is noticed despite its old time', async (how, limitMs) => {
+    const { cluster, clock, queue, starts, workers } = await setUp(4, (_, worker) => (worker < 3 ? 1e6 : 1));
+    const { ops } = queue.prepare(2);
+    await queue.addAll(range(3));
+    await clock.run(30_000);
+    workers[0]!.kill({ expiresAfterMs: 1e6 });
+    if (how.includes('prepared')) await cluster.db.kv.txn({ success: [...ops] });
+    else workers[2]!.worker.close({ timeoutMs: 1 }).catch(() => {});
+    await clock.run(limitMs);
+    expect(starts.at(-1)).toMatchObject({ job: 2, worker: 3 });
   });
 
   test('starts within a second if each worker stalls after taking over', async () => {

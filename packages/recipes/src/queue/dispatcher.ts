@@ -251,7 +251,7 @@ export class Dispatcher<Data> {
     const intervalMs = isFirst ? patienceMs : this.#pollIntervalMs(rank, nowMs);
     const waitMs = Math.max(this.#idleSinceMs + patienceMs, atMs + intervalMs) - nowMs;
     if (waitMs > 0) return waitMs;
-    this.#tasks.run(this.#poll());
+    this.#tasks.run(this.#poll(rank));
     return never;
   }
 
@@ -262,9 +262,11 @@ export class Dispatcher<Data> {
     return isRecent ? Math.min(rank * afterTakeover.pollMsPerRank, pollMs) : pollMs;
   }
 
-  async #poll(): Promise<void> {
+  async #poll(rank: number): Promise<void> {
     this.#isChecking = true;
-    const job = await this.#poller.findFirst({ signal: this.#tasks.signal }).catch(ignoreTransient);
+    const job = await this.#poller
+      .findFirst(rank, this.#registry.ranking, { signal: this.#tasks.signal })
+      .catch(ignoreTransient);
     this.#isChecking = false;
     const atMs = this.#context.db.clock.nowMs();
     const { suspect } = this.#polled;

@@ -8,8 +8,8 @@ import { type Claim, storedJobOf } from './claim.ts';
 import { ClaimUpdates } from './claim-updates.ts';
 import { JobCanceledError, UnrecoverableError } from './errors.ts';
 import { warnOfFailure } from './failure-warnings.ts';
-import { finishJob, finishOps } from './finish-job.ts';
-import { type Completion, keepsCompleted } from './history.ts';
+import { didNotFit, finishJob, finishOps } from './finish-job.ts';
+import { type Completion, keepsCompleted, warnOfOmission } from './history.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
 import type { ClaimResult, FailureResult } from './job-store.ts';
 import { checkDelay } from './options.ts';
@@ -197,9 +197,9 @@ export class Executor<Data> {
   /** Runs one attempt in a reserved slot. Returns a claim, with a new slot, to run it again. */
   async #runOnce(session: WorkerSession<Data>, claimed: Claim<Data>): Promise<Claim<Data> | undefined> {
     const requests: Requests<Data> = {
-      startedAtMs: this.#keepsCompleted ? this.#context.db.clock.wallMs() : undefined,
+      startedAtMs: this.#keepsCompleted && !claimed.omitsHistory ? this.#context.db.clock.wallMs() : undefined,
     };
-    const { job, outcome } = await this.#attempt(session, claimed, requests);
+    let { job, outcome } = await this.#attempt(session, claimed, requests);
     requests.isOver = true;
     this.#usedSlots--;
     this.wakeup.notify();
@@ -224,6 +224,17 @@ export class Executor<Data> {
       else if ((requests.finish || result === 'unknown') && (await wasCompleted()))
         this.#reportCompleted(job, isOwnWrite ? outcome.value : (requests.finish ?? outcome).value);
       return undefined;
+    }
+    // The handler's transaction may fit without the history, so it gets another run in this attempt.
+    if (
+      outcome.kind === 'failed' &&
+      requests.finishesWithHistory &&
+      earlyEnd === 'unchanged' &&
+      didNotFit(outcome.error)
+    ) {
+      warnOfOmission(this.#context.keys, 'a completed job', outcome.error);
+      if (await this.#acquireSlot(session)) return { ...claim, data: storedJobOf(claim).data, omitsHistory: true };
+      outcome = { kind: 'released' };
     }
     if (
       outcome.kind === 'released' &&
@@ -252,8 +263,7 @@ export class Executor<Data> {
       // A handler that only failed because the store is full keeps its attempts.
       if (current.kind === 'failed' && isNoSpace(current.error)) {
         this.#reportFailed(job, current.error, false);
-        // If only the history needed space, the next call of `finishOps` does without.
-        current = requests.finishesWithHistory ? { kind: 'released', delayMs: 0 } : { kind: 'released' };
+        current = { kind: 'released' };
       }
       // The outcome needs space. Retrying the job here, when it is due, may free that space.
       const stored = current.kind === 'failed' ? { ...claim.stored, failed: claim.stored.failed + 1 } : claim.stored;

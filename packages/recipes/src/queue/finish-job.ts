@@ -1,5 +1,5 @@
 /** Completes a job, and stores as much of its result and its history as fits. */
-import type { RequestOp } from '@quorate/client';
+import { KvError, type RequestOp } from '@quorate/client';
 import { errorText, isNoSpace, isTooLarge, warn } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
 import { type Completion, historyOps, warnOfOmission } from './history.ts';
@@ -46,10 +46,15 @@ export async function finishJob<Data>(
         if (completion !== whole) warnOfOmission(keys, completion ? 'a result' : 'a completed job', error);
         return outcome;
       } catch (error) {
-        if (isSerializable && !isNoSpace(error) && !isTooLarge(error)) throw error;
+        if (isSerializable && !didNotFit(error)) throw error;
         rejection = { error };
       }
     }
   }
   throw rejection!.error;
+}
+
+/** Returns true if a transaction was rejected for its size, or for a lack of space. */
+export function didNotFit(error: unknown): boolean {
+  return isNoSpace(error) || isTooLarge(error) || (error instanceof KvError && error.code === 'tooManyOps');
 }

@@ -11,7 +11,7 @@ function setUp(options: QueueOptions = { keepCompletedCount: 100 }) {
   const queue = new Queue<unknown>(db, 'tasks', options);
   const work = (handler: (job: ActiveJob<unknown>) => unknown, concurrency = 1) =>
     queue.work(handler, { concurrency, onFailed() {}, onProblem() {} });
-  const completed = (): Promise<CompletedJob<unknown>[]> => collect(queue.list('completed'));
+  const completed = (): Promise<CompletedJob<unknown>[]> => collect(queue.history.list());
   const completedData = async (): Promise<unknown[]> => (await completed()).map(({ data }) => data);
   const jobKeys = (): string[] => cluster.queueKeys.filter((key) => !/^worker\/|\/offer$/.test(key));
   return { cluster, clock, db, queue, work, completed, completedData, jobKeys };
@@ -33,12 +33,12 @@ describe('a completed job', () => {
     });
     await clock.run(2_000);
     const job = {
-      ...{ id, state: 'completed', data: { row: 1 }, result: 'sent', priority: 2, attempts: 2, maxAttempts: 5 },
-      ...{ addedAtMs, startedAtMs, finishedAtMs: startedAtMs + 200, readyAtMs: undefined },
+      ...{ id, data: { row: 1 }, result: 'sent', priority: 2, attempts: 2 },
+      ...{ addedAtMs, startedAtMs, finishedAtMs: startedAtMs + 200 },
       error: expect.objectContaining({ message: 'busy' }),
     };
     expect(await completed()).toEqual([job]);
-    expect(await queue.get(id, { includeCompleted: true })).toEqual(job);
+    expect(await queue.history.get(id)).toEqual(job);
     expect(await queue.get(id)).toBeUndefined();
     expect(await queue.counts()).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0, completed: 1 });
     expect((await queue.readMetrics({})).counts).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
@@ -67,13 +67,13 @@ describe('a completed job', () => {
   test('frees its id, and stays when the id is used again', async () => {
     const { clock, queue, work, completedData } = setUp({ keepCompletedCount: 2 });
     const add = (data: string): Promise<string> => queue.add(data, { id: 'a/b-1', ifExists: 'reject' });
-    const latest = async (): Promise<unknown> => (await queue.get('a/b-1', { includeCompleted: true }))?.data;
+    const latest = async (): Promise<unknown> => (await queue.history.get('a/b-1'))?.data;
     const worker = work(() => {});
     for (const data of ['first', 'second', 'third']) await Promise.all([add(data), clock.run(2_000)]);
     expect([await completedData(), await latest()]).toEqual([['third', 'second'], 'third']);
     await worker.close();
     await add('waiting');
-    expect(await latest()).toBe('waiting');
+    expect([await latest(), (await queue.get('a/b-1'))?.data]).toEqual(['third', 'waiting']);
   });
 
   test('is listed newest first, also within one millisecond and across pages', async () => {
@@ -82,7 +82,7 @@ describe('a completed job', () => {
     work(() => {});
     await clock.run(100);
     expect(await completedData()).toEqual(range(60).reverse());
-    expect(await collect(queue.list('completed', { limit: 2 }))).toMatchObject([{ data: 59 }, { data: 58 }]);
+    expect(await collect(queue.history.list({ limit: 2 }))).toMatchObject([{ data: 59 }, { data: 58 }]);
   });
 
   test.each([
@@ -109,6 +109,17 @@ describe('a completed job', () => {
     work(() => large);
     expect(await cluster.settle(queue.result(id))).toBe(large);
     expect([await completed(), warnings]).toEqual([[], [expect.stringContaining('is missing a completed job')]]);
+  });
+
+  test("does not use up attempts if it makes its handler's transaction too large", async () => {
+    const warnings = captureWarnings();
+    const { clock, db, queue, work, jobKeys } = setUp();
+    await queue.add('x'.repeat(30_000), { attempts: 1 });
+    work((job) =>
+      db.kv.txn({ compare: [job.isOwner()], success: [op.put('copy', `${job.data}`), ...job.finishOps()] }),
+    );
+    await clock.run(100);
+    expect([jobKeys(), warnings]).toEqual([[], [expect.stringContaining('is missing a completed job')]]);
   });
 
   test.each([{}, { keepCompletedCount: 0 }, { keepCompletedMs: 0 }])('leaves no trace with %o', async (options) => {
@@ -140,14 +151,14 @@ describe('the history', () => {
     expect(jobKeys()).toEqual([]);
   });
 
-  test('is cleared only by name, also in a full store', async () => {
+  test('is cleared separately, also in a full store', async () => {
     const { cluster, clock, queue, work, jobKeys } = setUp();
     await queue.addAll(range(3), { optionsFor: (job) => ({ id: `${job}` }) });
     work(() => {});
     await clock.run(10);
     await Promise.all([queue.add(3, { id: '0' }), clock.run(10)]);
     cluster.isFull = true;
-    expect([await queue.clear(), await queue.clear({ state: 'completed' }), jobKeys()]).toEqual([0, 4, []]);
+    expect([await queue.clear(), await queue.history.clear(), jobKeys()]).toEqual([0, 4, []]);
   });
 
   test.each(['returns', 'commits finishOps'])('lets a full store drain if the handler %s', async (how) => {
@@ -162,23 +173,32 @@ describe('the history', () => {
     expect(await queue.counts()).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0, completed: 1 });
   });
 
-  test.each([1, 4])('gives way, oldest first, to the jobs of %i workers that need its space', async (workers) => {
-    const { cluster, clock, db, queue, work, completedData } = setUp();
-    const handler = async ({ data }: ActiveJob<unknown>): Promise<void> => {
-      if (data === 'put') await db.kv.put('effect', '');
-    };
-    work(handler);
-    await Promise.all([queue.addAll(range(20)), clock.run(100)]);
-    await queue.addAll(Array(workers).fill('put'), { delayMs: 5_000 });
-    for (const _ of range(workers - 1)) {
-      work(handler);
-      await clock.run(700);
+  /** Completes 20 jobs, and then reports this usage until just before a second eviction. Returns the jobs that remain. */
+  async function keptWith(usage: QueueCluster<unknown>['usage'], workerCount = 1): Promise<unknown[]> {
+    const { cluster, clock, queue, work, completedData } = setUp();
+    for (const _ of range(workerCount)) {
+      work(() => {});
+      await clock.run(1_100);
     }
-    cluster.isFull = true;
-    for (let i = 0; i < 100 && (await queue.counts()).completed! > 16; i++) await clock.run(500);
-    cluster.isFull = false;
-    await clock.run(30_000);
-    expect(await completedData()).toEqual([...Array(workers).fill('put'), ...range(20).slice(4).reverse()]);
+    for (const job of range(20)) await Promise.all([queue.add(job), clock.run(10)]);
+    await clock.run(4_700 - 1_100 * workerCount);
+    cluster.usage = usage;
+    await clock.run(10_000);
+    return completedData();
+  }
+
+  test.each([1, 4])('gives way in a nearly full store, at one rate with %i workers', async (workerCount) => {
+    const warnings = captureWarnings();
+    const kept = await keptWith({ dbSizeInUse: 95_000, dbSizeLive: 95_000, dbSizeQuota: 100_000 }, workerCount);
+    expect([kept, warnings]).toEqual([range(20).slice(2).reverse(), [expect.stringContaining('nearly full')]]);
+  });
+
+  test.each([
+    ['old revisions fill the store', { dbSizeInUse: 100_000, dbSizeLive: 50_000, dbSizeQuota: 100_000 }],
+    ['the server does not report its live data', { dbSizeInUse: 100_000, dbSizeQuota: 100_000 }],
+    ['it is too small to matter', { dbSizeInUse: 1e9, dbSizeLive: 1e9, dbSizeQuota: 1e9 }],
+  ])('stays if %s', async (_, usage) => {
+    expect((await keptWith(usage)).length).toBe(20);
   });
 });
 

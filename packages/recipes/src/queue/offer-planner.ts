@@ -194,7 +194,7 @@ export class OfferPlanner {
       }
       // After a revocation, the other peers may be dead too.
       const isRescued = firstOffered !== undefined && takers[0]!.account === this.#own;
-      const taker = isRescued ? takers[0]! : chooseTaker(takers, job, takers === free);
+      const taker = isRescued ? takers[0]! : chooseTaker(takers, job, takers === free && job.failedOn === '');
       taker.account.turn = ++this.#turns;
       if (taker.account === this.#own) own.push(job);
       else {
@@ -273,7 +273,8 @@ export function slotsOf(self: OwnSlots, peers: readonly Peer[]): number {
 
 /**
  * Prefers a worker on which the job has not just failed, then optionally the least loaded one, and
- * then the one that has waited longest for a job.
+ * then the one that has waited longest for a job. Retries ignore the load, because workers that fail
+ * quickly have the least.
  */
 function chooseTaker(takers: readonly Taker[], { failedOn }: WaitingJob, isByLoad: boolean): Taker {
   return takers.reduce((best, next) => {

@@ -92,10 +92,10 @@ export function checkFunction(name: string, value: unknown): void {
   throw new TypeError(`${name} must be a function, not ${inspect(value)}`);
 }
 
-export function checkState(state: JobState | 'completed'): void {
-  const states = [...jobStates, 'completed'];
-  if (states.includes(state)) return;
-  throw new TypeError(`state must be one of ${states.join(', ')}, not ${inspect(state)}`);
+export function checkState(state: JobState): void {
+  if (jobStates.includes(state)) return;
+  const hint = (state as string) === 'completed' ? '; use queue.history for completed jobs' : '';
+  throw new TypeError(`state must be one of ${jobStates.join(', ')}, not ${inspect(state)}${hint}`);
 }
 
 /** Accepts strings, numbers, and objects with their own `toString`. */

@@ -1,13 +1,13 @@
 /** Deletes the dead and completed jobs that exceed the age or the count that a queue keeps. */
 import { sleep, unlessAborted } from '@quorate/base';
 import { ClosedError, type KeyValue, type RangeResponse } from '@quorate/client';
-import { endOfPrefix, randomFraction, retryDelayMs, TxnBatcher } from '@quorate/client/internal';
-import { History } from './history.ts';
-import { activeCount, completedOrder } from './keys.ts';
-import { countKeys } from './scans.ts';
+import { endOfPrefix, isTransient, randomFraction, retryDelayMs, TxnBatcher, warnOnce } from '@quorate/client/internal';
+import { deleteRecords } from './history.ts';
+import { completedOrder } from './keys.ts';
+import { estimateBytes, readUsage } from './space-guard.ts';
 import { decodeJob } from './stored-job.ts';
 import type { WorkerRegistry } from './worker-registry.ts';
-import type { WorkerContext, WorkerSession } from './worker-session.ts';
+import type { WorkerContext } from './worker-session.ts';
 
 /** The jobs that have ended in one way. */
 interface EndedJobs {
@@ -28,13 +28,12 @@ const intervalMaxMs = 60_000;
 const pageSize = 1_000;
 /** Records can be large, so they are read in small groups. */
 const recordGroupSize = 20;
-/** When jobs have been stuck in a full store for this long, this share of the history is deleted. */
-const eviction = { afterMs: 5_000, fraction: 0.1 };
+/** In a nearly full store, this share of the history is deleted after each pause. */
+const eviction = { pauseMs: 5_000, fraction: 0.1 };
 
 /** Starts loops that run until the signal is aborted or the client is closed. Other failures are only reported. */
 export function startRetention<Data>(
   context: WorkerContext<Data>,
-  session: WorkerSession<Data>,
   registry: WorkerRegistry<Data>,
   signal: AbortSignal,
 ): Promise<void>[] {
@@ -44,7 +43,7 @@ export function startRetention<Data>(
   );
   const loops = limited.map((jobs) => repeat(context, jobs.state, signal, () => enforceLimits(context, jobs, signal)));
   if (limited.includes(completed))
-    loops.push(repeat(context, 'eviction', signal, () => evictIfStuck(context, session, completed, signal)));
+    loops.push(repeat(context, 'eviction', signal, () => evictIfCrowded(context, completed, signal)));
   return loops.map((loop) => unlessAborted(loop, signal));
 }
 
@@ -90,7 +89,7 @@ function completedJobs<Data>(
       return db.kv.get(expired, range, { signal });
     },
     endedAtMs: async ({ key }) => keys.parseCompleted(key.toString()).finishedAtMs,
-    delete: (kvs) => new History(db, keys).delete(kvs, signal),
+    delete: (kvs) => deleteRecords(db, keys, kvs, signal),
   };
 }
 
@@ -122,22 +121,33 @@ async function enforceLimits<Data>(context: WorkerContext<Data>, jobs: EndedJobs
 }
 
 /**
- * Frees space for active jobs that cannot end in a full store. An eviction by another worker counts
- * as progress, so the rate does not grow with the number of workers.
+ * Shrinks a history that takes up the space of new jobs. The target depends on the count before the
+ * pause, so the rate does not grow with the number of workers.
  */
-async function evictIfStuck<Data>(
-  context: WorkerContext<Data>,
-  session: WorkerSession<Data>,
-  jobs: EndedJobs,
-  signal: AbortSignal,
-): Promise<void> {
+async function evictIfCrowded<Data>(context: WorkerContext<Data>, jobs: EndedJobs, signal: AbortSignal): Promise<void> {
   const { db, keys } = context;
-  const before = session.isFull ? await countKeys(db, keys, { signal }) : undefined;
-  await sleep(db.clock, eviction.afterMs, signal);
-  if (before === undefined || !session.isFull) return;
-  const after = await countKeys(db, keys, { signal });
-  if (after.job === before.job && after.completed === before.completed && activeCount(after) > 0)
-    await trim(context, jobs, Math.floor(after.completed * (1 - eviction.fraction)), signal);
+  const counting = { prefix: true, countOnly: true };
+  const before = (await isCrowding(context))
+    ? await db.kv.get(keys.list('completed'), counting, { signal })
+    : undefined;
+  await sleep(db.clock, eviction.pauseMs, signal);
+  if (before === undefined || !(await isCrowding(context))) return;
+  warnOnce(
+    `queue ${keys.name} deletes completed jobs early, because the store is nearly full; keep fewer, or raise the quota`,
+  );
+  await trim(context, jobs, Math.floor(before.count * (1 - eviction.fraction)), signal);
+}
+
+/** Deleting keys does not help against old revisions, so only the size of the live data counts. */
+async function isCrowding<Data>({ db, keys }: WorkerContext<Data>): Promise<boolean> {
+  try {
+    const { isLive, freeBytes, reserveBytes } = await readUsage(db);
+    if (!isLive || freeBytes >= reserveBytes) return false;
+    return (await estimateBytes(db, keys.list('completed'))) > eviction.fraction * reserveBytes;
+  } catch (error) {
+    if (!isTransient(error)) throw error;
+    return false;
+  }
 }
 
 async function trim<Data>(

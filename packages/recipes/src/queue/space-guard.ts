@@ -12,7 +12,7 @@ import { isTransient, KeyServices } from '@quorate/client/internal';
 import type { QueueKeys } from './keys.ts';
 
 /** One measurement of the store's size. */
-interface Usage {
+export interface Usage {
   readonly freeBytes: number;
   readonly reserveBytes: number;
   /** True if `freeBytes` includes the space that history takes. */
@@ -72,7 +72,7 @@ export class SpaceGuard {
       if (leftBytes >= usage.reserveBytes) return true;
       // Without the size of the live data, only an outdated measurement is a reason to wait.
       if (!usage.isLive && unreportedBytes === 0) return usage.freeBytes > 0;
-      usage.backlogBytes ??= this.#estimateBacklog();
+      usage.backlogBytes ??= estimateBytes(this.#db, this.#keys.list('job'));
       const backlogBytes = (await usage.backlogBytes) + unreportedBytes;
       return backlogBytes === 0 || leftBytes >= backlogBytes;
     } catch (error) {
@@ -82,36 +82,37 @@ export class SpaceGuard {
   }
 
   #measure(hasRecentWrites: boolean): void {
-    this.#usage = this.#readUsage();
+    this.#usage = readUsage(this.#db);
     this.#measuredMs = this.#db.clock.nowMs();
     this.#earlierBytes = hasRecentWrites ? this.#admittedBytes : 0;
     this.#admittedBytes = 0;
   }
+}
 
-  async #readUsage(): Promise<Usage> {
-    if (!(this.#db instanceof KeyServices)) return unlimited;
-    try {
-      const { dbSizeInUse, dbSizeLive, dbSizeQuota, errors } = await this.#db.memberStatus();
-      const isLive = dbSizeLive !== undefined;
-      // etcd applies neither its quota nor its alarm to the nested transactions that add jobs.
-      if (!isLive && errors.some((text) => text.includes('NOSPACE'))) return { freeBytes: 0, reserveBytes: 0, isLive };
-      // etcd reports its quota since version 3.6.
-      if (dbSizeQuota <= 0) return unlimited;
-      const freeBytes = dbSizeQuota - (dbSizeLive ?? dbSizeInUse);
-      return { freeBytes, reserveBytes: dbSizeQuota * reserveFraction, isLive };
-    } catch (error) {
-      if (isTransient(error) || error instanceof ClosedError) throw error;
-      // Some versions of etcd report their status only to root.
-      return unlimited;
-    }
+export async function readUsage(db: ValueSpace): Promise<Usage> {
+  if (!(db instanceof KeyServices)) return unlimited;
+  try {
+    const { dbSizeInUse, dbSizeLive, dbSizeQuota, errors } = await db.memberStatus();
+    const isLive = dbSizeLive !== undefined;
+    // etcd applies neither its quota nor its alarm to the nested transactions that add jobs.
+    if (!isLive && errors.some((text) => text.includes('NOSPACE'))) return { freeBytes: 0, reserveBytes: 0, isLive };
+    // etcd reports its quota since version 3.6.
+    if (dbSizeQuota <= 0) return unlimited;
+    const freeBytes = dbSizeQuota - (dbSizeLive ?? dbSizeInUse);
+    return { freeBytes, reserveBytes: dbSizeQuota * reserveFraction, isLive };
+  } catch (error) {
+    if (isTransient(error) || error instanceof ClosedError) throw error;
+    // Some versions of etcd report their status only to root.
+    return unlimited;
   }
+}
 
-  async #estimateBacklog(): Promise<number> {
-    const range = { prefix: true, limit: sampleSize, serializable: true };
-    const { count, kvs } = await this.#db.kv.get(this.#keys.list('job'), range);
-    const sampleBytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
-    return count === 0 ? 0 : costOf(count, (count * sampleBytes) / kvs.length);
-  }
+/** Estimates the space of the records under a prefix, from a sample. */
+export async function estimateBytes(db: ValueSpace, prefix: string): Promise<number> {
+  const range = { prefix: true, limit: sampleSize, serializable: true };
+  const { count, kvs } = await db.kv.get(prefix, range);
+  const sampleBytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+  return count === 0 ? 0 : costOf(count, (count * sampleBytes) / kvs.length);
 }
 
 function costOf(jobCount: number, putBytes: number): number {

@@ -179,11 +179,7 @@ export class Worker<Data> {
       await registry.follow(signal, wake, () => recovery.noteDeparture());
       if (!session.isFull) context.problems.clear('space');
       context.problems.clear('request');
-      const loops = [
-        dispatcher.run(signal),
-        ...recovery.start(signal),
-        ...startRetention(context, session, registry, signal),
-      ];
+      const loops = [dispatcher.run(signal), ...recovery.start(signal), ...startRetention(context, registry, signal)];
       try {
         await Promise.race(loops);
       } finally {

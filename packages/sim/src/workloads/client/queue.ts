@@ -291,7 +291,7 @@ export class Jobs extends ClientWorkload {
 
   async #listCompleted(actor: Actor, queue: Queue<string>): Promise<void> {
     let laterMs = Number.POSITIVE_INFINITY;
-    for await (const job of queue.list('completed', { ...this.limits(actor), limit: 3 })) {
+    for await (const job of queue.history.list({ ...this.limits(actor), limit: 3 })) {
       const { data, result, attempts, startedAtMs, finishedAtMs } = job;
       const { end, runs } = this.#jobs.get(data)!;
       const isOrdered = startedAtMs <= finishedAtMs && finishedAtMs <= laterMs;

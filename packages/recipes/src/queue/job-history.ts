@@ -1,0 +1,86 @@
+/** Reads and clears the completed jobs that a queue keeps. */
+import type { KeyValue, Limits, ValueSpace } from '@quorate/client';
+import { eagerGenerator } from '@quorate/client/internal';
+import { callLimits } from '../shared/call-limits.ts';
+import { type ListOptions, listJobs, listNames, withLimits } from './calls.ts';
+import { deleteRecords } from './history.ts';
+import type { QueueKeys } from './keys.ts';
+import { toJobId } from './options.ts';
+import { scan } from './scans.ts';
+import { decodeJob, type JobError, type StoredCompletion } from './stored-job.ts';
+
+/** A job that has completed. Times are in milliseconds since the Unix epoch. */
+export interface CompletedJob<Data> {
+  readonly id: string;
+  readonly data: Data;
+  /** The handler's return value, or the value that it passed to `finishOps`, as JSON. */
+  readonly result: unknown;
+  readonly priority: number;
+  /** The number of attempts, including the one that completed the job. */
+  readonly attempts: number;
+  /** The error of the last attempt that failed, if any. */
+  readonly error: JobError | undefined;
+  /** When the job was added. If its producer had no option to keep completed jobs, when it was due. */
+  readonly addedAtMs: number;
+  /** When its last attempt started. */
+  readonly startedAtMs: number;
+  readonly finishedAtMs: number;
+}
+
+/** The jobs that workers have kept because of `keepCompletedMs` or `keepCompletedCount`. */
+export class JobHistory<Data> {
+  readonly #db: ValueSpace;
+  readonly #keys: QueueKeys;
+
+  /** @internal */
+  constructor(db: ValueSpace, keys: QueueKeys) {
+    this.#db = db;
+    this.#keys = keys;
+  }
+
+  /** Returns the latest completed job with this id, even if a later job is using the id. */
+  get(id: string, limits?: Limits): Promise<CompletedJob<Data> | undefined>;
+  async get(given: string, limits: Limits = {}, ...extra: unknown[]): Promise<CompletedJob<Data> | undefined> {
+    const { kv } = this.#db;
+    const id = toJobId(given);
+    return withLimits(this.#db, callLimits('history.get(id, options)', limits, extra), async (call) => {
+      const [last] = (await kv.get(this.#keys.lastCompleted(id), {}, call)).kvs;
+      if (last === undefined) return undefined;
+      const [record] = (await kv.get(this.#keys.completed(last.value.toString(), id), {}, call)).kvs;
+      return record && this.#describe(record);
+    });
+  }
+
+  /** Lists the completed jobs, newest first. */
+  list(options?: ListOptions): AsyncGenerator<CompletedJob<Data>, void, undefined>;
+  list(options: ListOptions = {}, ...extra: unknown[]): AsyncGenerator<CompletedJob<Data>, void, undefined> {
+    return eagerGenerator(() =>
+      listJobs(callLimits('history.list(options)', options, extra, listNames), (pageSize, call) =>
+        this.#read(pageSize, call),
+      ),
+    );
+  }
+
+  /** Deletes all completed jobs, and returns their number. It works in a full store. */
+  clear(limits?: Limits): Promise<number>;
+  async clear(limits: Limits = {}, ...extra: unknown[]): Promise<number> {
+    return withLimits(this.#db, callLimits('history.clear(options)', limits, extra), async (call) => {
+      let deleted = 0;
+      for await (const kvs of scan(this.#db, { prefix: this.#keys.list('completed'), keysOnly: true }, call))
+        deleted += await deleteRecords(this.#db, this.#keys, kvs, call.signal);
+      return deleted;
+    });
+  }
+
+  async *#read(pageSize: number, call: Limits): AsyncGenerator<CompletedJob<Data>, void, undefined> {
+    for await (const kvs of scan(this.#db, { prefix: this.#keys.list('completed'), pageSize }, call))
+      for (const kv of kvs) yield this.#describe(kv);
+  }
+
+  #describe({ key, value }: KeyValue): CompletedJob<Data> {
+    const { id, finishedAtMs } = this.#keys.parseCompleted(key.toString());
+    const stored: StoredCompletion<Data> = decodeJob<Data>(value.toString()).stored;
+    const { data, result, priority, failed, error, startedAtMs = finishedAtMs, addedAtMs = startedAtMs } = stored;
+    return { id, data, result, priority, attempts: failed + 1, error, addedAtMs, startedAtMs, finishedAtMs };
+  }
+}
