@@ -241,6 +241,6 @@ function shadowed(variable: string): ExitError {
   );
 }
 
-function variableOf(field: string, start = prefix): string {
+export function variableOf(field: string, start = prefix): string {
   return start + flagName(field).replaceAll('-', '_').toUpperCase();
 }

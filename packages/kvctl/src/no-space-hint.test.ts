@@ -7,6 +7,7 @@ test.each([
   ['put a b', {}, 'kvctl'],
   ['put a b --endpoints 127.0.0.1:1,127.0.0.1:2', {}, 'kvctl --endpoints=127.0.0.1:1,127.0.0.1:2'],
   ['put a b', { ETCDCTL_ENDPOINTS: '127.0.0.1:1' }, 'kvctl --endpoints=127.0.0.1:1'],
+  ['put a b', { KVCTL_ENDPOINTS: '127.0.0.1:1' }, 'KVCTL_ENDPOINTS=127.0.0.1:1 kvctl'],
 ])('the hint of "%s" with %o addresses the same store', async (line, env, kvctl) => {
   const { stderr } = await new FakeCluster()
     .reject(kvService.methods.put, Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded')

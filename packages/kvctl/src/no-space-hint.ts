@@ -1,6 +1,7 @@
 /** The commands that make a full store writable again. */
 import { flagName } from '@quorate/base';
-import { type Globals, globalFlags } from './globals.ts';
+import { type Globals, globalFlags, variableOf } from './globals.ts';
+import type { Io } from './io.ts';
 import type { ByteString } from './text/bytes.ts';
 
 /** The flags that select a store and connect to it. Passwords and tokens are never printed. */
@@ -19,26 +20,35 @@ const fields = [
 ] as const;
 
 /** Returns the hint for a full store. Its commands address `target`. */
-export function noSpaceHint(target: Partial<Globals>): ByteString {
-  const kvctl = ['kvctl', ...flagsOf(target)].join(' ');
+export function noSpaceHint(target: Partial<Globals>, env: Io['env'] = {}): ByteString {
+  const kvctl = commandOf(target, env);
   // With --data-dir, defrag would work offline, and the store is not etcd.
   const defrag = target.dataDir ? '' : `  ${kvctl} defrag --cluster                  # needed only on etcd\n`;
+  const remedy = target.dataDir
+    ? 'tuning.quotaBackendBytes.'
+    : '--quota-backend-bytes on the members.\nTo prevent this, start kvd with --auto-compaction-on-nospace.';
   return `Hint: the store has reached its quota. To discard its history and resume writes, run:
   ${kvctl} get anything -w json              # note "revision" in the header
   ${kvctl} compaction <revision> --physical
 ${defrag}  ${kvctl} alarm disarm
-If it is still full, delete keys and repeat, or raise --quota-backend-bytes on the members.
-To prevent this, start kvd with --auto-compaction-on-nospace.
+If it is still full, delete keys and repeat, or raise ${remedy}
 `;
 }
 
-function flagsOf(target: Partial<Globals>): ByteString[] {
-  return fields.flatMap((field) => {
-    const fallback = String(globalFlags[field].default);
-    const value = String(target[field] ?? fallback);
-    if (value === fallback) return [];
-    return `--${flagName(field)}=${shellWord(field === 'user' ? value.replace(/:.*/s, '') : value)}`;
-  });
+/** A flag is rejected if its variable is set, and the variable may have been set for only one command. */
+function commandOf(target: Partial<Globals>, env: Io['env']): ByteString {
+  const variables: ByteString[] = [];
+  const flags: ByteString[] = [];
+  for (const field of fields.filter((one) => target[one] !== undefined)) {
+    const value = String(target[field]);
+    const variable = variableOf(field);
+    if (env[variable] !== undefined) {
+      // The variable of the user may contain the password.
+      if (field !== 'user') variables.push(`${variable}=${shellWord(value)}`);
+    } else if (value !== String(globalFlags[field].default))
+      flags.push(`--${flagName(field)}=${shellWord(field === 'user' ? value.replace(/:.*/s, '') : value)}`);
+  }
+  return [...variables, 'kvctl', ...flags].join(' ');
 }
 
 function shellWord(text: ByteString): ByteString {

@@ -172,7 +172,7 @@ export function chosenFormat({ terminal, line }: { terminal: Terminal; line: Com
  * behind "context deadline exceeded".
  */
 export function explain(terminal: Terminal, error: unknown): void {
-  if (error instanceof KvError && error.code === 'noSpace') terminal.err(noSpaceHint(terminal.target));
+  if (error instanceof KvError && error.code === 'noSpace') terminal.err(noSpaceHint(terminal.target, terminal.io.env));
   const cause = error instanceof RpcError ? error.cause : undefined;
   if (!(cause instanceof RpcError)) return;
   terminal.err(`Warning: endpoint ${fromText(cause.endpoint)}: ${printable(cause.details)}\n`);
