@@ -61,6 +61,17 @@ describe('an overdue run', () => {
     },
   );
 
+  test('is not reported when a deploy interrupts a long run that skips times', async () => {
+    const { cluster, clock, problems, start } = setUp();
+    const options = { cron: everyMinute, missed: 'skip', attemptTimeoutMs: 30 * minuteMs } as const;
+    const { report } = start(options, () => new Promise(() => {}));
+    await clock.run(8 * minuteMs);
+    await cluster.settle(report.close({ timeoutMs: 50 }).catch(() => {}));
+    start(options, () => new Promise(() => {}));
+    await clock.run(5_000);
+    expect(problems).toEqual([]);
+  });
+
   test('counts skipped times from the failure of an attempt that had a timeout', async () => {
     const { clock, problems, start } = setUp();
     const options = { attemptTimeoutMs: 6.2 * minuteMs, backoffMs: 60 * minuteMs };

@@ -18,3 +18,7 @@ test.each([
   const minutes = [0, ...expectedMinutes.slice(0, -1)].map((minute) => times.next(minute * 60_000)! / 60_000);
   expect(minutes).toEqual(expectedMinutes);
 });
+
+test.each(['/15 * * * *', '1,/5 * * * *', '0 0 * * 1/2', '0 0 0 * * MON/2'])('rejects the step in %s', (cron) => {
+  expect(() => new DueTimes(cron, 'UTC', 'once')).toThrow('stepping');
+});

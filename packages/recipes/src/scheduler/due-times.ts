@@ -46,7 +46,16 @@ export class DueTimes {
 
   /** The result takes 80 KB, so it is not kept. */
   #parse(): Cron {
-    // Other schedulers accept a step after a single value, as in `0/15`.
-    return new Cron(this.cron, { timezone: this.timeZone, sloppyRanges: true });
+    return new Cron(this.cron, { timezone: this.timeZone, sloppyRanges: hasOnlyPortableSteps(this.cron) });
   }
+}
+
+/**
+ * Other schedulers accept a step after a single value, as in `0/15`. They reject one without a value,
+ * and disagree on whether the weekdays `1/2` include Sunday.
+ */
+function hasOnlyPortableSteps(cron: string): boolean {
+  const fields = String(cron).trim().split(/\s+/);
+  const weekdays = fields[fields.length === 5 ? 4 : 5] ?? '';
+  return !fields.some((field) => /(^|,)\//.test(field)) && !/(^|,)\w+\//.test(weekdays);
 }

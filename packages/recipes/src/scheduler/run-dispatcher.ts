@@ -39,6 +39,8 @@ export class RunDispatcher {
   readonly #participant: Participant;
   readonly #planner: Planner;
   readonly #key: string;
+  /** Since when this process has found the unfinished run ready to start. */
+  #readySinceMs: number | undefined;
 
   constructor(context: ScheduleContext, participant: Participant) {
     this.#context = context;
@@ -92,21 +94,25 @@ export class RunDispatcher {
     const { db, queue } = this.#context;
     const { value: last, revision } = await db.json.entry<LastRun>(this.#key, limits);
     const job = last?.job === undefined ? undefined : await queue.get(last.job, limits);
-    return { last, revision, unfinished: job?.state === 'dead' ? undefined : job, nowMs: db.clock.wallMs() };
+    const nowMs = db.clock.wallMs();
+    this.#readySinceMs = job?.state === 'ready' ? (this.#readySinceMs ?? nowMs) : undefined;
+    return { last, revision, unfinished: job?.state === 'dead' ? undefined : job, nowMs };
   }
 
   #overdueMs({ last, unfinished, nowMs }: ScheduleState): number {
-    const waitedMs = nowMs - (unfinished?.readyAtMs ?? nowMs);
-    return Math.max(
-      waitedMs,
-      this.#planner.overdueMs(last, unfinished && this.#stalledSinceMs(unfinished, nowMs), nowMs),
-    );
+    const stalledSinceMs = unfinished && this.#stalledSinceMs(unfinished, nowMs);
+    const waitedMs = nowMs - Math.max(unfinished?.readyAtMs ?? nowMs, stalledSinceMs ?? 0);
+    return Math.max(waitedMs, this.#planner.overdueMs(last, stalledSinceMs, nowMs));
   }
 
-  /** A run without a timeout may have hung from its start. One with a timeout stalls only between attempts. */
+  /**
+   * A run without a timeout may have hung from its start. With `missed: 'skip'`, one with a timeout
+   * stalls only between attempts. A process that closes requeues it with its former time.
+   */
   #stalledSinceMs({ state, error }: JobInfo<DueTime>, nowMs: number): number {
-    if (!this.#context.hasTimeout) return 0;
-    return state === 'active' ? nowMs : (error?.atMs ?? 0);
+    const { hasTimeout, times } = this.#context;
+    if (!hasTimeout || times.missed !== 'skip') return 0;
+    return state === 'delayed' ? (error?.atMs ?? 0) : (this.#readySinceMs ?? nowMs);
   }
 
   /** If no run is unfinished, the overdue one is enqueued next, or that error is the problem. */
