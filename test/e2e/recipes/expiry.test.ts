@@ -81,6 +81,34 @@ test.for(['downtime', 'a restore'])('no adapter returns an expired entry after %
     expect([name, Boolean(await read('short')), Boolean(await read('long'))]).toEqual([name, false, true]);
 });
 
+test('a copy of the keys does not apply an outdated deadline to an unstorage item', async () => {
+  await using db = await open({ inMemory: true, clock });
+  const [source, copy] = [db.namespace('source/'), db.namespace('copy/')];
+  const storage = createStorage({ driver: unstorage.quorateDriver(source) });
+  await storage.setItem('a', 'temporary', { ttl: 60 });
+  await storage.setItem('a', 'permanent');
+  for await (const [key, value] of source.text.scan('')) await copy.text.put(key, value);
+  advanceDate(61);
+  const copied = createStorage({ driver: unstorage.quorateDriver(copy) });
+  expect([await copied.getItem('a'), await copied.getKeys()]).toEqual(['permanent', ['a']]);
+});
+
+test('an unstorage item that is written during clear keeps its deadline', async () => {
+  await using db = await open({ inMemory: true, clock });
+  const driver = unstorage.quorateDriver(db.namespace('app/'));
+  await driver.setItem!('a', '1', { ttl: 60 });
+  const txn = vi.spyOn(Object.getPrototypeOf(db.kv) as typeof db.kv, 'txn');
+  txn.mockImplementationOnce(async function (this: typeof db.kv, ...args) {
+    await driver.setItem!('b', '1', { ttl: 60 });
+    return this.txn(...args);
+  });
+  await driver.clear!('', {});
+  txn.mockRestore();
+  expect(await driver.getKeys('', {})).toEqual(['b']);
+  advanceDate(61);
+  expect(await driver.getKeys('', {})).toEqual([]);
+});
+
 test('the permissions of earlier releases still work, and unstorage warns once of late expiry', async () => {
   await using db = await open({ inMemory: true, listenClientUrls });
   for (const name of ['root', 'app']) {
@@ -106,6 +134,8 @@ test('the permissions of earlier releases still work, and unstorage warns once o
   await storage.setItem('b', 2, { ttl: 60 });
   await storage.removeItem('a');
   expect([await storage.getItem('b'), await storage.getKeys()]).toEqual([2, ['b']]);
+  await Promise.all([storage.removeItem('b'), storage.setItem('b', 3)]);
+  expect(await storage.getItem('b')).toBe(3);
   await storage.clear();
   expect(await storage.hasItem('b')).toBe(false);
   expect(warnings).toEqual([expect.stringContaining('"unstorage~deadline/"')]);

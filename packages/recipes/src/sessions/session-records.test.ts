@@ -36,6 +36,16 @@ test('touch writes only after 5% of the TTL has passed or when the TTL changes',
   expect(await sessions.get('a')).toBeDefined();
 });
 
+test('touch is not skipped after another replica has stored an earlier date', async () => {
+  const { cluster, sessions } = setUp();
+  await sessions.set('a', endingIn(1_000));
+  await new SessionRecords(cluster.client()).set('a', endingIn(100));
+  await sessions.get('a');
+  await sessions.touch('a', endingIn(1_000));
+  cluster.clock.skip(500_000);
+  expect(await sessions.get('a')).toBeDefined();
+});
+
 test('a touch does not restore a destroyed session, and storing an expired one destroys it', async () => {
   const { cluster, sessions } = setUp();
   await sessions.set('a', endingIn(60));

@@ -132,8 +132,13 @@ export class SessionRecords {
     const stored = await this.#read(id);
     const session = stored && sessionOf<Session>(stored);
     const last = this.#lastWrites.get(id);
-    // Another process has changed the cookie, so the last write of this one no longer counts.
-    if (session && last && last.settings !== settingsOf(session)) this.#lastWrites.delete(id);
+    // The last write of this process no longer counts if another has changed the cookie, or stored an earlier date.
+    if (
+      session &&
+      last &&
+      (last.settings !== settingsOf(session) || (deadlineOf(stored!) ?? last.deadlineMs) < last.deadlineMs)
+    )
+      this.#lastWrites.delete(id);
     return session;
   }
 
@@ -234,7 +239,8 @@ export class SessionRecords {
         // A write since the read has stored a cookie that is as recent as this one.
         [current, json] = [newer, jsonOf(newer)];
       }
-      throw conflictError();
+      // Each conflict was a write of another request, which has renewed the session.
+      return this.#call.retry === 'always';
     });
   }
 

@@ -6,10 +6,11 @@
  * | `BASE/KEY` | the item |
  * | `BASE~deadline/KEY` | Unix time in milliseconds at which an item with a TTL expires; has the item's lease |
  */
-import { type KeyValue, KvError, op, type ValueSpace } from '@quorate/client';
+import { compare, type KeyValue, KvError, op, type ValueSpace } from '@quorate/client';
 import {
   checkTtl,
-  isTooLarge,
+  endOfPrefix,
+  pagesOf,
   valuesOnly,
   warnOfMilliseconds,
   warnOnce,
@@ -18,10 +19,7 @@ import {
 import { isExpired } from '../shared/deadline.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
 
-interface Range {
-  readonly prefix?: boolean;
-  readonly keysOnly?: boolean;
-}
+const pageKeys = 10_000;
 
 export class StoredItems {
   /** The key prefix of the items. */
@@ -36,15 +34,31 @@ export class StoredItems {
   }
 
   async get(key: string): Promise<Buffer | undefined> {
-    return (await this.#read(key, {}))[0]?.value;
+    return (await this.#read(key, false))?.value;
   }
 
   async has(key: string): Promise<boolean> {
-    return (await this.#read(key, { keysOnly: true })).length > 0;
+    return (await this.#read(key, true)) !== undefined;
   }
 
+  /** Reads the deadlines first and in pages, so that they do not lower the number of keys that fit in a response. */
   async keys(base: string): Promise<string[]> {
-    return (await this.#read(base, { prefix: true, keysOnly: true })).map((item) => this.nameOf(item));
+    const { kv, clock } = this.#db;
+    const passed = new Map<string, KeyValue>();
+    try {
+      for await (const { kvs } of pagesOf(
+        this.#db,
+        { prefix: Buffer.from(this.#deadlinePrefix + base), revision: 0, pageKeys },
+        {},
+      ))
+        for (const deadline of kvs)
+          if (isExpired(clock, Number(deadline.value.toString())))
+            passed.set(deadline.key.toString().slice(this.#deadlinePrefix.length), deadline);
+    } catch (error) {
+      if (!isDenied(error)) throw error;
+    }
+    const { kvs } = await kv.get(this.prefix + base, { prefix: true, keysOnly: true });
+    return kvs.filter((item) => this.#isLive(item, passed.get(this.nameOf(item)))).map((item) => this.nameOf(item));
   }
 
   /** Returns the key by which unstorage knows an item. */
@@ -75,47 +89,49 @@ export class StoredItems {
   }
 
   async delete(key: string): Promise<void> {
-    try {
-      await this.#deleteWithDeadlines(key, {});
-    } catch (error) {
-      if (!isDenied(error)) throw error;
-      await this.#db.kv.delete(this.prefix + key);
-    }
+    await Promise.all([this.#db.kv.delete(this.prefix + key), this.#deleteDeadlines(key, {})]);
   }
 
   async clear(base: string): Promise<void> {
-    try {
-      await this.#deleteWithDeadlines(base, { prefix: true });
-    } catch (error) {
-      if (!isDenied(error) && !isTooLarge(error)) throw error;
-      // Deadlines are left to their leases: a separate delete could hit that of a concurrent write.
-      await deletePrefix(this.#db, this.prefix + base);
-    }
+    await deletePrefix(this.#db, this.prefix + base);
+    await this.#deleteDeadlines(base, { prefix: true });
   }
 
-  /** Returns the items of a range that have not expired. */
-  async #read(key: string, range: Range): Promise<readonly KeyValue[]> {
-    const { kv, clock } = this.#db;
-    const success = [
-      op.get(this.prefix + key, range),
-      op.get(this.#deadlinePrefix + key, { ...range, keysOnly: false }),
-    ];
+  /**
+   * Deletes the deadlines of a range that has no items, or else leaves them to their leases. It is a
+   * request of its own, because retrying a denied delete of items would reorder it with later writes.
+   */
+  async #deleteDeadlines(key: string, range: { readonly prefix?: boolean }): Promise<void> {
+    const items = this.prefix + key;
+    const isEmpty = {
+      ...compare.version(items, '=', 0),
+      ...(range.prefix && { rangeEnd: endOfPrefix(Buffer.from(items)) }),
+    };
+    await this.#db.kv
+      .txn({ compare: [isEmpty], success: [op.delete(this.#deadlinePrefix + key, range)] })
+      .catch(() => undefined);
+  }
+
+  /** Returns an item unless it has expired. */
+  async #read(key: string, keysOnly: boolean): Promise<KeyValue | undefined> {
+    const { kv } = this.#db;
+    const success = [op.get(this.prefix + key, { keysOnly }), op.get(this.#deadlinePrefix + key)];
     try {
       const { responses } = await kv.txn({ success }, valuesOnly());
-      const [items = [], deadlines = []] = responses.map(({ responseRange }) => responseRange?.kvs);
-      const byName = new Map(deadlines.map((one) => [one.key.toString().slice(this.#deadlinePrefix.length), one]));
-      return items.filter((item) => !isExpired(clock, deadlineOf(item, byName.get(this.nameOf(item)))));
+      const [item, deadline] = responses.map(({ responseRange }) => responseRange!.kvs[0]);
+      return item && this.#isLive(item, deadline) ? item : undefined;
     } catch (error) {
       if (!isDenied(error)) throw error;
-      const { kvs } = await kv.get(this.prefix + key, range, valuesOnly());
-      if (kvs.some(({ lease }) => lease !== 0n)) this.#warnOfPermission();
-      return kvs;
+      const [item] = (await kv.get(this.prefix + key, { keysOnly }, valuesOnly())).kvs;
+      if (item?.lease) this.#warnOfPermission();
+      return item;
     }
   }
 
-  async #deleteWithDeadlines(key: string, range: Pick<Range, 'prefix'>): Promise<void> {
-    const success = [this.prefix, this.#deadlinePrefix].map((prefix) => op.delete(prefix + key, range));
-    await this.#db.kv.txn({ success });
+  /** A later write outdates a deadline. One without a lease is from a copy, which has lost the order of the writes. */
+  #isLive(item: KeyValue, deadline: KeyValue | undefined): boolean {
+    if (deadline === undefined || deadline.lease === 0n || deadline.modRevision < item.modRevision) return true;
+    return !isExpired(this.#db.clock, Number(deadline.value.toString()));
   }
 
   #warnOfPermission(): void {
@@ -124,11 +140,6 @@ export class StoredItems {
         `grant the same permission as for "${this.prefix}"`,
     );
   }
-}
-
-/** Ignores a deadline that an item has outdated: one without a TTL, or one from an earlier release. */
-function deadlineOf(item: KeyValue, stored: KeyValue | undefined): number | undefined {
-  return stored !== undefined && stored.modRevision >= item.modRevision ? Number(stored.value.toString()) : undefined;
 }
 
 /** Roles that were set up for earlier releases may cover only the items. */
