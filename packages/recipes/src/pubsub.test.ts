@@ -2,7 +2,7 @@ import { Deferred } from '@quorate/base';
 import { KvError } from '@quorate/client';
 import { replaceSystem, system } from '@quorate/client/internal';
 import { type Fault, MiniCluster } from '@quorate/client/testing';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { publish, type SubscribeOptions, type Subscription, subscribe } from './pubsub.ts';
 
 function setUp() {
@@ -145,6 +145,13 @@ describe('publish', () => {
 });
 
 describe('subscribe', () => {
+  test('asks for a backlog in fragments, which etcd would otherwise send as one response', async () => {
+    const { db, run } = setUp();
+    const watch = vi.spyOn(db, 'watch');
+    await run(subscribe(db, 'news', () => {}));
+    expect(watch).toHaveBeenCalledExactlyOnceWith(expect.anything(), expect.objectContaining({ fragment: true }));
+  });
+
   test('keeps received messages for a slow handler, and reports those that a compaction removed', async () => {
     const { cluster, db, run } = setUp();
     const received: unknown[] = [];

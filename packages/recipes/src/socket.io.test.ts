@@ -3,6 +3,7 @@ import { scaled, testSeed } from '@quorate/base/testing';
 import { KvError, RpcError } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { publish } from './pubsub.ts';
 import { createAdapter } from './socket.io.ts';
 
 const everyone = { rooms: new Set<string>(), except: new Set<string>(), flags: {} };
@@ -36,7 +37,8 @@ function startReplica(cluster: MiniCluster, id: string) {
     leave: (room: string) => adapter.del(id, room),
     disconnect: (): unknown => received.push('disconnect'),
   };
-  const Adapter = createAdapter(cluster.client(), {
+  const db = cluster.client();
+  const Adapter = createAdapter(db, {
     heartbeatInterval: 600_000,
     heartbeatTimeout: 600_000,
     onGap,
@@ -54,7 +56,7 @@ function startReplica(cluster: MiniCluster, id: string) {
   const emit = (data: unknown, options = {}): unknown => adapter.broadcast({ data }, { ...everyone, ...options });
   const fetchIds = async (options = {}): Promise<string[]> =>
     (await adapter.fetchSockets({ ...everyone, ...options })).map((one) => one.id).sort();
-  return { adapter, socket, received, problems, onGap, emit, fetchIds, close };
+  return { db, adapter, socket, received, problems, onGap, emit, fetchIds, close };
 }
 
 async function startPair(cluster: MiniCluster) {
@@ -114,6 +116,23 @@ describe('large messages', () => {
     await a.close();
     await cluster.clock.run(10);
     expect([b.received, await b.adapter.serverCount(), a.problems]).toEqual([messages, 1, []]);
+  });
+
+  test('follow earlier messages, and do not delay those of other namespaces', async () => {
+    const cluster = clusterWithLimit();
+    const [a, b] = await startPair(cluster);
+    const { serveUnary } = cluster.network;
+    const sizes: number[] = [];
+    cluster.network.serveUnary = (endpoint, path, request) => {
+      if (request.includes('channels/')) sizes.push(request.length);
+      return serveUnary(endpoint, path, request);
+    };
+    const large = 'x'.repeat(5 * mebibyte);
+    for (const data of ['first', large, 'last']) a.emit(data);
+    await cluster.clock.settle(publish(a.db, 'other', 'small'));
+    expect(sizes.filter((size) => size > mebibyte).length).toBeLessThan(3);
+    await cluster.clock.run(100);
+    expect(b.received).toEqual(['first', large, 'last']);
   });
 
   test('fail fetchSockets with the reason if the response exceeds the limit', async () => {

@@ -25,7 +25,7 @@ import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
 import { decodeMessage, encodeMessage } from './socket.io/codec.ts';
 import { Discovery } from './socket.io/discovery.ts';
-import { type Fragment, MessageSplitter, Reassembler, tooLargeError } from './socket.io/fragments.ts';
+import { type Fragment, fragmentBytesMax, MessageSplitter, Reassembler, tooLargeError } from './socket.io/fragments.ts';
 
 // The peer dependency allows any version, because most applications never import this module.
 if (!('MessageType' in library))
@@ -106,6 +106,7 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   #started: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
   #lastPublish: Promise<unknown> | undefined;
+  #ownPublisher: Publisher | undefined;
   #messageCount = 0;
   /** The count for the close notice. */
   #finalServerCount: number | undefined;
@@ -217,7 +218,9 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
       const bytes = encodeMessage(message);
       const heartbeat = { type: MessageType.HEARTBEAT, uid: message.uid, nsp: message.nsp, to };
       const splitter = new MessageSplitter(this.#messageCount++, bytes, heartbeat);
-      this.#lastPublish = Publisher.of(this.#db).publish(this.#channel, bytes, {}, splitter);
+      // In the handle's queue, a large message would delay the heartbeats of the other namespaces.
+      if (bytes.length > fragmentBytesMax) this.#ownPublisher ??= new Publisher(this.#db, this.#lastPublish);
+      this.#lastPublish = (this.#ownPublisher ?? Publisher.of(this.#db)).publish(this.#channel, bytes, {}, splitter);
       await this.#lastPublish.catch((error) => {
         throw isTooLarge(error) ? tooLargeError(bytes.length, error) : error;
       });

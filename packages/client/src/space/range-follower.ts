@@ -46,6 +46,11 @@ export interface RangeFollowerOptions {
   readonly readTimeoutMs: number;
   /** Interval between progress requests, and how long a member has to respond to one. */
   readonly progressIntervalMs: number;
+  /**
+   * Asks for large responses in fragments, so that a backlog of large values does not look like a
+   * hang. etcd is very slow to split a revision with many events, so it suits only some ranges.
+   */
+  readonly fragment?: true;
 }
 
 /** Interval between progress requests while a caller waits in `sync`. */
@@ -175,9 +180,9 @@ export class RangeFollower {
    * again, because it ignores progress requests while a watch starts after its current revision.
    */
   async #watch(revision: number, startsEarly: boolean): Promise<WatchEnd> {
-    const { prefix, signal, progressIntervalMs } = this.#options;
+    const { prefix, signal, progressIntervalMs, fragment } = this.#options;
     const startRevision = startsEarly ? revision : revision + 1;
-    const options = { startRevision, requireLeader: true, progressNotify: true, signal };
+    const options = { startRevision, requireLeader: true, progressNotify: true, signal, ...(fragment && { fragment }) };
     const watcher = this.#space.watch(prefix, { ...this.#range, ...options });
     const stalls = new StallDetector(watcher, Ticker.of(this.#space.clock, progressIntervalMs));
     this.#watcher = watcher;

@@ -72,6 +72,7 @@ const overheadBytes = 256;
 export class Publisher {
   static readonly #byHandle = new WeakMap<ValueSpace, Publisher>();
   readonly #db: ValueSpace;
+  readonly #predecessor: Promise<unknown> | undefined;
   readonly #queue = new Fifo<PendingMessage>();
   readonly #queuedBytes = { ordinary: 0, large: 0 };
   #isDraining = false;
@@ -79,10 +80,13 @@ export class Publisher {
   /** The error that is being retried, which becomes the cause of timeouts. */
   #outage: unknown;
 
-  private constructor(db: ValueSpace) {
+  /** It writes nothing until `predecessor` has settled. */
+  constructor(db: ValueSpace, predecessor?: Promise<unknown>) {
     this.#db = db;
+    this.#predecessor = predecessor?.catch(() => undefined);
   }
 
+  /** Returns the publisher that the calls of a handle share. */
   static of(db: ValueSpace): Publisher {
     if (!Publisher.#byHandle.has(db)) Publisher.#byHandle.set(db, new Publisher(db));
     return Publisher.#byHandle.get(db)!;
@@ -131,6 +135,7 @@ export class Publisher {
   async #drain(): Promise<void> {
     debugAssert(!this.#isDraining, 'two batches of messages are in flight');
     this.#isDraining = true;
+    if (this.#predecessor !== undefined) await this.#predecessor;
     while (this.#queue.length > 0) {
       // Lets the other callers in this event loop iteration join the batch.
       await new Promise<void>((resolve) => this.#db.clock.soon(resolve));

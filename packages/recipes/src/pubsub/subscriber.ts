@@ -75,6 +75,7 @@ export class Subscriber implements Subscription {
         onProblem: (error) => (error === undefined ? problems.clear('watch') : problems.report('watch', error)),
         readTimeoutMs,
         progressIntervalMs,
+        fragment: true,
       },
     );
   }

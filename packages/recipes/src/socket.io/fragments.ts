@@ -22,7 +22,7 @@ interface PartialMessage {
 const mebibyte = 1024 * 1024;
 /** Covers a response to `fetchSockets` with 10,000 handshakes of 6 kB. */
 const messageBytesMax = 64 * mebibyte;
-const fragmentBytesMax = mebibyte;
+export const fragmentBytesMax: number = mebibyte;
 const fragmentBytesMin = 1024;
 const reassemblyBytesMax = 512 * mebibyte;
 /** A sender gives up after 15 s. The rest allows for an outage of the receiver. */
