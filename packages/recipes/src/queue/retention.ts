@@ -78,7 +78,8 @@ function completedJobs<Data>(
     keepCount: keepCompletedCount,
     // All workers complete jobs all the time, so together they should make about one pass per interval.
     pauseMs: () =>
-      Math.min(intervalMinMs * (1 + 2 * randomFraction() * Math.max(0, registry.ranking.length - 1)), intervalMaxMs),
+      intervalMinMs +
+      randomFraction() * Math.min(2 * intervalMinMs * Math.max(0, registry.ranking.length - 1), intervalMaxMs),
     // etcd loads a whole range to reverse it, so the range is kept as small as possible.
     async readOldest(keepCount) {
       const counting = { prefix: true, countOnly: true };
