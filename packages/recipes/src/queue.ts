@@ -143,8 +143,6 @@ const duplicateWarning =
  */
 // biome-ignore lint/suspicious/noExplicitAny: data of type unknown would need a cast.
 export class Queue<Data = any> {
-  /** The completed jobs, if workers keep them. */
-  readonly history: JobHistory<Data>;
   /** @internal Covers the workers that this object has started. */
   readonly attemptCounts: AttemptCounts = { completed: 0, failed: 0 };
   readonly #db: ValueSpace;
@@ -152,6 +150,7 @@ export class Queue<Data = any> {
   readonly #options: QueueOptions;
   readonly #producer: Producer;
   readonly #admin: JobAdmin<Data>;
+  #history: JobHistory<Data>;
   readonly #warnings = new Set<string>();
 
   /** Queues with the same name share their jobs, across all processes. */
@@ -165,7 +164,17 @@ export class Queue<Data = any> {
     this.#keys = new QueueKeys(checkName('a queue', name));
     this.#producer = new Producer(db, this.#keys, keepsCompleted(this.#options));
     this.#admin = new JobAdmin(db, this.#keys);
-    this.history = new JobHistory(db, this.#keys);
+    this.#history = new JobHistory(db, this.#keys);
+  }
+
+  /** The completed jobs, if workers keep them. */
+  get history(): JobHistory<Data> {
+    return this.#history;
+  }
+
+  /** @internal Subclasses may have a field of this name. */
+  set history(value: JobHistory<Data>) {
+    this.#history = value;
   }
 
   /**

@@ -219,7 +219,7 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
       const heartbeat = { type: MessageType.HEARTBEAT, uid: message.uid, nsp: message.nsp, to };
       const splitter = new MessageSplitter(this.#messageCount++, bytes, heartbeat);
       // In the handle's queue, a large message would delay the heartbeats of the other namespaces.
-      if (bytes.length > fragmentBytesMax) this.#ownPublisher ??= new Publisher(this.#db, this.#lastPublish);
+      if (bytes.length > fragmentBytesMax) this.#ownPublisher ??= Publisher.of(this.#db).fork(this.#lastPublish);
       this.#lastPublish = (this.#ownPublisher ?? Publisher.of(this.#db)).publish(this.#channel, bytes, {}, splitter);
       await this.#lastPublish.catch((error) => {
         throw isTooLarge(error) ? tooLargeError(bytes.length, error) : error;

@@ -74,15 +74,16 @@ export class Publisher {
   readonly #db: ValueSpace;
   readonly #predecessor: Promise<unknown> | undefined;
   readonly #queue = new Fifo<PendingMessage>();
-  readonly #queuedBytes = { ordinary: 0, large: 0 };
+  /** Shared by the publishers of a handle. */
+  readonly #queuedBytes: { ordinary: number; large: number };
   #isDraining = false;
   #lease: WriteLease | undefined;
   /** The error that is being retried, which becomes the cause of timeouts. */
   #outage: unknown;
 
-  /** It writes nothing until `predecessor` has settled. */
-  constructor(db: ValueSpace, predecessor?: Promise<unknown>) {
+  private constructor(db: ValueSpace, queuedBytes = { ordinary: 0, large: 0 }, predecessor?: Promise<unknown>) {
     this.#db = db;
+    this.#queuedBytes = queuedBytes;
     this.#predecessor = predecessor?.catch(() => undefined);
   }
 
@@ -90,6 +91,11 @@ export class Publisher {
   static of(db: ValueSpace): Publisher {
     if (!Publisher.#byHandle.has(db)) Publisher.#byHandle.set(db, new Publisher(db));
     return Publisher.#byHandle.get(db)!;
+  }
+
+  /** Returns a publisher with a queue of its own, which it writes once `predecessor` has settled. */
+  fork(predecessor: Promise<unknown> | undefined): Publisher {
+    return new Publisher(this.#db, this.#queuedBytes, predecessor);
   }
 
   /** Queues a message. Throws `tooManyRequests` if the queue is full. */
@@ -141,7 +147,7 @@ export class Publisher {
       await new Promise<void>((resolve) => this.#db.clock.soon(resolve));
       await this.#send(this.#takeBatch());
     }
-    debugAssert(this.#queuedBytes.ordinary + this.#queuedBytes.large === 0, 'empty queue of messages holds bytes');
+    debugAssert(this.#queuedBytes.ordinary >= 0 && this.#queuedBytes.large >= 0, 'bytes of a message released twice');
     this.#isDraining = false;
   }
 

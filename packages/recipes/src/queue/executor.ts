@@ -1,7 +1,7 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
 import { Deferred, debugAssert, TransientSet, Wakeup } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import { callListener, isNoSpace, randomFraction, trace, warnOnce } from '@quorate/client/internal';
+import { callListener, errorText, isNoSpace, randomFraction, trace, warnOnce } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, storedJobOf } from './claim.ts';
@@ -9,7 +9,7 @@ import { ClaimUpdates } from './claim-updates.ts';
 import { JobCanceledError, UnrecoverableError } from './errors.ts';
 import { warnOfFailure } from './failure-warnings.ts';
 import { didNotFit, finishJob, finishOps } from './finish-job.ts';
-import { type Completion, keepsCompleted, warnOfOmission } from './history.ts';
+import { type Completion, keepsCompleted } from './history.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
 import type { ClaimResult, FailureResult } from './job-store.ts';
 import { checkDelay } from './options.ts';
@@ -194,13 +194,17 @@ export class Executor<Data> {
     }
   }
 
-  /** Runs one attempt in a reserved slot. Returns a claim, with a new slot, to run it again. */
+  /** Runs one attempt in a reserved slot. Returns a claim, with a slot, to run it again. */
   async #runOnce(session: WorkerSession<Data>, claimed: Claim<Data>): Promise<Claim<Data> | undefined> {
     const requests: Requests<Data> = {
       startedAtMs: this.#keepsCompleted && !claimed.omitsHistory ? this.#context.db.clock.wallMs() : undefined,
     };
-    let { job, outcome } = await this.#attempt(session, claimed, requests);
+    const { job, outcome } = await this.#attempt(session, claimed, requests);
     requests.isOver = true;
+    if (outcome.kind === 'failed' && requests.finishesWithHistory && didNotFit(outcome.error)) {
+      const rerun = await this.#withoutHistory(session, (await requests.updates?.settled()) ?? claimed, outcome.error);
+      if (rerun !== undefined) return rerun;
+    }
     this.#usedSlots--;
     this.wakeup.notify();
     const { updates } = requests;
@@ -224,17 +228,6 @@ export class Executor<Data> {
       else if ((requests.finish || result === 'unknown') && (await wasCompleted()))
         this.#reportCompleted(job, isOwnWrite ? outcome.value : (requests.finish ?? outcome).value);
       return undefined;
-    }
-    // The handler's transaction may fit without the history, so it gets another run in this attempt.
-    if (
-      outcome.kind === 'failed' &&
-      requests.finishesWithHistory &&
-      earlyEnd === 'unchanged' &&
-      didNotFit(outcome.error)
-    ) {
-      warnOfOmission(this.#context.keys, 'a completed job', outcome.error);
-      if (await this.#acquireSlot(session)) return { ...claim, data: storedJobOf(claim).data, omitsHistory: true };
-      outcome = { kind: 'released' };
     }
     if (
       outcome.kind === 'released' &&
@@ -274,6 +267,19 @@ export class Executor<Data> {
       await store.abandon(claim);
       return undefined;
     }
+  }
+
+  /** Returns the claim for another run in the same attempt, unless it has ended. Never rejects. */
+  async #withoutHistory(
+    session: WorkerSession<Data>,
+    claim: Claim<Data>,
+    error: unknown,
+  ): Promise<Claim<Data> | undefined> {
+    const { keys, store } = this.#context;
+    if ((await store.findEnd(claim, session.done).catch(() => 'unknown')) !== 'unchanged') return undefined;
+    const text = `queue ${keys.name} runs a handler again without recording its job, because its transaction did not fit`;
+    warnOnce(`${text}: ${errorText(error)}`, text);
+    return { ...claim, data: storedJobOf(claim).data, omitsHistory: true };
   }
 
   async #attempt(

@@ -54,7 +54,8 @@ export async function finishJob<Data>(
   throw rejection!.error;
 }
 
-/** Returns true if a transaction was rejected for its size, or for a lack of space. */
-export function didNotFit(error: unknown): boolean {
-  return isNoSpace(error) || isTooLarge(error) || (error instanceof KvError && error.code === 'tooManyOps');
+/** Returns true if an error, or one of its first causes, rejects a transaction for its size or a lack of space. */
+export function didNotFit(error: unknown, causesMax = 5): boolean {
+  if (isNoSpace(error) || isTooLarge(error) || (error instanceof KvError && error.code === 'tooManyOps')) return true;
+  return causesMax > 0 && error instanceof Error && didNotFit(error.cause, causesMax - 1);
 }

@@ -111,16 +111,30 @@ describe('a completed job', () => {
     expect([await completed(), warnings]).toEqual([[], [expect.stringContaining('is missing a completed job')]]);
   });
 
-  test("does not use up attempts if it makes its handler's transaction too large", async () => {
-    const warnings = captureWarnings();
-    const { clock, db, queue, work, jobKeys } = setUp();
-    await queue.add('x'.repeat(30_000), { attempts: 1 });
-    work((job) =>
-      db.kv.txn({ compare: [job.isOwner()], success: [op.put('copy', `${job.data}`), ...job.finishOps()] }),
-    );
-    await clock.run(100);
-    expect([jobKeys(), warnings]).toEqual([[], [expect.stringContaining('is missing a completed job')]]);
-  });
+  test.each(['runs again', 'is paused'])(
+    "that does not fit into its handler's transaction uses no attempt if the worker %s",
+    async (how) => {
+      const warnings = captureWarnings();
+      const { clock, db, queue, work } = setUp();
+      await queue.add('x'.repeat(30_000), { attempts: 1 });
+      const worker = work(async (job) => {
+        if (how === 'is paused') worker.pause();
+        const success = [op.put('copy', `${job.data}`), ...job.finishOps()];
+        await db.kv.txn({ compare: [job.isOwner()], success }).catch((cause) => {
+          throw new Error('saving failed', { cause });
+        });
+      });
+      await clock.run(100);
+      expect(await queue.counts()).toEqual({
+        ready: Number(how === 'is paused'),
+        delayed: 0,
+        active: 0,
+        dead: 0,
+        completed: 0,
+      });
+      expect(warnings).toEqual([expect.stringContaining('without recording its job')]);
+    },
+  );
 
   test.each([{}, { keepCompletedCount: 0 }, { keepCompletedMs: 0 }])('leaves no trace with %o', async (options) => {
     const { clock, queue, work, jobKeys } = setUp(options);
@@ -149,6 +163,14 @@ describe('the history', () => {
     expect(await completedData()).toEqual(['newest', 'new']);
     await clock.run(11_000);
     expect(jobKeys()).toEqual([]);
+  });
+
+  test('does not hide a member of a subclass', () => {
+    const { db } = setUp();
+    const WithMethod = class extends Queue {};
+    Object.defineProperty(WithMethod.prototype, 'history', { value: () => 'method' });
+    const withField = Object.assign(new Queue(db, 'tasks'), { history: 'field' });
+    expect([new WithMethod(db, 'tasks').history, withField.history]).toEqual([expect.any(Function), 'field']);
   });
 
   test('is cleared separately, also in a full store', async () => {

@@ -144,7 +144,9 @@ async function isCrowding<Data>({ db, keys }: WorkerContext<Data>): Promise<bool
   try {
     const { isLive, freeBytes, reserveBytes } = await readUsage(db);
     if (!isLive || freeBytes >= reserveBytes) return false;
-    return (await estimateBytes(db, keys.list('completed'))) > eviction.fraction * reserveBytes;
+    const prefix = keys.list('completed');
+    const estimates = await Promise.all([estimateBytes(db, prefix), estimateBytes(db, prefix, 'DESCEND')]);
+    return Math.max(...estimates) > eviction.fraction * reserveBytes;
   } catch (error) {
     if (!isTransient(error)) throw error;
     return false;

@@ -107,9 +107,14 @@ export async function readUsage(db: ValueSpace): Promise<Usage> {
   }
 }
 
-/** Estimates the space of the records under a prefix, from a sample. */
-export async function estimateBytes(db: ValueSpace, prefix: string): Promise<number> {
-  const range = { prefix: true, limit: sampleSize, serializable: true };
+/** Estimates the space of the records under a prefix, from a sample at one end. */
+export async function estimateBytes(db: ValueSpace, prefix: string, order?: 'DESCEND'): Promise<number> {
+  const range = {
+    prefix: true,
+    limit: sampleSize,
+    serializable: true,
+    ...(order && { sortBy: 'KEY' as const, order }),
+  };
   const { count, kvs } = await db.kv.get(prefix, range);
   const sampleBytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
   return count === 0 ? 0 : costOf(count, (count * sampleBytes) / kvs.length);

@@ -10,16 +10,14 @@ import { compare, type KeyValue, KvError, op, type ValueSpace } from '@quorate/c
 import {
   checkTtl,
   endOfPrefix,
-  pagesOf,
   valuesOnly,
   warnOfMilliseconds,
   warnOnce,
   withTtlLeases,
 } from '@quorate/client/internal';
+import { scan } from '../queue/scans.ts';
 import { isExpired } from '../shared/deadline.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
-
-const pageKeys = 10_000;
 
 export class StoredItems {
   /** The key prefix of the items. */
@@ -41,23 +39,11 @@ export class StoredItems {
     return (await this.#read(key, true)) !== undefined;
   }
 
-  /** Reads the deadlines first and in pages, so that they do not lower the number of keys that fit in a response. */
   async keys(base: string): Promise<string[]> {
-    const { kv, clock } = this.#db;
-    const passed = new Map<string, KeyValue>();
-    try {
-      for await (const { kvs } of pagesOf(
-        this.#db,
-        { prefix: Buffer.from(this.#deadlinePrefix + base), revision: 0, pageKeys },
-        {},
-      ))
-        for (const deadline of kvs)
-          if (isExpired(clock, Number(deadline.value.toString())))
-            passed.set(deadline.key.toString().slice(this.#deadlinePrefix.length), deadline);
-    } catch (error) {
-      if (!isDenied(error)) throw error;
-    }
-    const { kvs } = await kv.get(this.prefix + base, { prefix: true, keysOnly: true });
+    const [passed, { kvs }] = await Promise.all([
+      this.#passedDeadlines(base),
+      this.#db.kv.get(this.prefix + base, { prefix: true, keysOnly: true }),
+    ]);
     return kvs.filter((item) => this.#isLive(item, passed.get(this.nameOf(item)))).map((item) => this.nameOf(item));
   }
 
@@ -89,7 +75,8 @@ export class StoredItems {
   }
 
   async delete(key: string): Promise<void> {
-    await Promise.all([this.#db.kv.delete(this.prefix + key), this.#deleteDeadlines(key, {})]);
+    await this.#db.kv.delete(this.prefix + key);
+    await this.#deleteDeadlines(key, {});
   }
 
   async clear(base: string): Promise<void> {
@@ -110,6 +97,20 @@ export class StoredItems {
     await this.#db.kv
       .txn({ compare: [isEmpty], success: [op.delete(this.#deadlinePrefix + key, range)] })
       .catch(() => undefined);
+  }
+
+  /** Returns them by the item's name. It reads in pages, so that they do not limit the number of items. */
+  async #passedDeadlines(base: string): Promise<Map<string, KeyValue>> {
+    const passed = new Map<string, KeyValue>();
+    try {
+      for await (const kvs of scan(this.#db, { prefix: this.#deadlinePrefix + base }, {}))
+        for (const deadline of kvs)
+          if (isExpired(this.#db.clock, Number(deadline.value.toString())))
+            passed.set(deadline.key.toString().slice(this.#deadlinePrefix.length), deadline);
+    } catch (error) {
+      if (!isDenied(error)) throw error;
+    }
+    return passed;
   }
 
   /** Returns an item unless it has expired. */
