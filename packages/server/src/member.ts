@@ -410,6 +410,7 @@ export class Member implements MemberServices {
       logger: runtime.logger,
       notices: runtime.startNotices ?? runtime.logger,
       onWait,
+      onFatal: runtime.onFatal,
     });
     live.caughtUp();
     this.#legacyHistory.check();

@@ -1,5 +1,5 @@
 import type { ApplyResult } from '@quorate/apply';
-import { type MemberId, silentLogger } from '@quorate/base';
+import { type MemberId, StorageError, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { type InternalRaftRequest, KvError, MemberAttributesSet } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
@@ -18,13 +18,14 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
   const proposed: {
     readonly request: InternalRaftRequest;
     readonly respond: (outcome: ApplyResult | KvError) => void;
-    readonly reject: (reason: StatusError) => void;
+    readonly reject: (reason: Error) => void;
   }[] = [];
   const ticks: (() => void)[] = [];
   const urls = (): unknown => proposed.at(-1)!.request.memberAttributesSet?.clientUrls;
   const state = { stopping: false, done: false, isStored: false };
   const reads: ReadDone[] = [];
   const warnings: unknown[] = [];
+  const fatal: unknown[] = [];
   const attributes = MemberAttributesSet.create({ memberId: 1n, name: 'a', clientUrls: ['http://a'] });
   const done = publish({
     clock,
@@ -41,11 +42,12 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
     onTick: (listener) => ticks.push(listener),
     stopping: () => state.stopping,
     logger: silentLogger,
+    onFatal: (error) => fatal.push(error),
     notices: { warn: (_message, fields) => warnings.push(fields) },
   }).then(() => {
     state.done = true;
   });
-  return { clock, leadership, proposed, reads, urls, ticks, state, warnings, done };
+  return { clock, leadership, proposed, reads, urls, ticks, state, warnings, fatal, done };
 }
 
 /** Flushes pending promise callbacks. */
@@ -203,4 +205,18 @@ test('warns once about settings that stay deferred for 30 seconds, and names the
   await rejectAfter(1_000);
   await rejectAfter(60_000);
   expect(warnings).toEqual([{ settings: 'clientUrls', reason: absent.message }]);
+});
+
+test('passes a commit that fails during a later publication to onFatal', async () => {
+  const { clock, leadership, proposed, ticks, fatal, done } = setUp();
+  leadership.changed(2n);
+  await settled();
+  proposed[0]!.respond(applied);
+  await done;
+  clock.advance(10_000);
+  for (const tick of ticks) tick();
+  const full = new StorageError('backend', 'write', 'no space left on device');
+  proposed[1]!.reject(full);
+  await settled();
+  expect(fatal).toEqual([full]);
 });

@@ -33,6 +33,8 @@ export interface PublishOptions {
   readonly notices: Pick<Logger, 'warn'>;
   /** Called every 5 seconds with what the member is still waiting for. */
   readonly onWait?: ((missing: 'leader' | 'data') => void) | undefined;
+  /** Receives an error of a later publication, such as a failed commit, for which no caller waits. */
+  readonly onFatal: (error: unknown) => void;
 }
 
 /** Delay before retrying a rejected proposal. */
@@ -136,7 +138,7 @@ function keepPublished(options: PublishOptions): void {
     nextMs = clock.nowMs() + checkMs;
     if (corrections === correctionsMax || !isOutdated(options)) return;
     nextMs = Number.POSITIVE_INFINITY;
-    void outcomeOf(attributes, options).then((outcome) => {
+    const publishing = outcomeOf(attributes, options).then((outcome) => {
       nextMs = clock.nowMs() + checkMs;
       if (outcome === 'applied') {
         corrections++;
@@ -151,6 +153,7 @@ function keepPublished(options: PublishOptions): void {
         reason: outcome.message,
       });
     });
+    publishing.catch(options.onFatal);
   });
 }
 
