@@ -177,6 +177,16 @@ test('a call waiting for a shared login logs in itself when the first caller giv
   expect((await cluster.clock.outcome(patient)).status).toBe('fulfilled');
 });
 
+test('a call that has waited for the login of another keeps its deadline', async () => {
+  const cluster = new Guarded();
+  const client = cluster.as(ann);
+  cluster.network.dropsRequest = () => true;
+  const startedMs = cluster.clock.nowMs();
+  const endOf = (timeoutMs: number): Promise<unknown> =>
+    client.kv.get('a', {}, { timeoutMs }).catch(() => cluster.clock.nowMs() - startedMs);
+  expect(await cluster.clock.settle(Promise.all([1_000, 2_000, 3_000].map(endOf)))).toEqual([1_000, 2_000, 3_000]);
+});
+
 test('a watch resumes with a new token when the old one is rejected for another watch', async () => {
   const cluster = new Guarded();
   const client = cluster.as(ann);

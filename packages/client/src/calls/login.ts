@@ -75,8 +75,11 @@ export class Identity {
   }
 
   /** Logs in, or joins a login in progress. Rejects with the error of the Authenticate call. */
-  async find(limits: Limits): Promise<Credentials> {
+  async find({ timeoutMs, signal }: Limits): Promise<Credentials> {
+    const startedMs = this.#clock.nowMs();
     while (this.#credentials === undefined) {
+      // The time spent waiting for the logins of other calls counts.
+      const limits = { timeoutMs: timeoutMs && Math.max(timeoutMs - (this.#clock.nowMs() - startedMs), 0), signal };
       const isOwn = this.#login === undefined;
       this.#login ??= this.#begin(limits);
       const failure = await (isOwn ? this.#login : this.#join(this.#login, limits));
