@@ -10,7 +10,7 @@ export { Calls, embeddedEndpoint } from './calls/calls.ts';
 export { ConflictQueues, turnMsMax } from './calls/conflict-queues.ts';
 export { hotRunMs } from './calls/starvation-guard.ts';
 export { stubsOf } from './calls/stubs.ts';
-export { checkTtl, SharedLeases, warnOfMilliseconds, withTtlLeases } from './calls/ttl-leases.ts';
+export { checkTtl, checkValueTtl, SharedLeases, warnOfMilliseconds, withTtlLeases } from './calls/ttl-leases.ts';
 export { valuesOnly, valuesOnlyHeader } from './calls/values-only.ts';
 export { copyBytes, endOfPrefix, toBuffer } from './common/bytes.ts';
 export { failedCall } from './common/caller-stack.ts';

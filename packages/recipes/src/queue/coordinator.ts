@@ -1,9 +1,9 @@
 /** Follows the claims of all workers, and stores the offers that the planner makes to them. */
 import { type CallOptions, EventType, type ResponseHeader, type WatchEvent } from '@quorate/client';
+import { scan } from '../shared/scan.ts';
 import { followRange } from './follow-range.ts';
 import type { WaitingJob } from './index-window.ts';
 import { OfferPlanner, type OwnSlots, type Peer, slotsOf } from './offer-planner.ts';
-import { scan } from './scans.ts';
 import type { TaskGroup } from './task-group.ts';
 import type { WaitingJobs } from './waiting-jobs.ts';
 import type { RankedWorker } from './worker-registry.ts';

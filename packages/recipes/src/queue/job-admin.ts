@@ -3,10 +3,11 @@
 import { type CallOptions, compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
 import { isLeaseNotFound, isNoSpace, TxnBatcher } from '@quorate/client/internal';
 import { deletePrefix } from '../shared/delete-prefix.ts';
+import { scan } from '../shared/scan.ts';
 import { cancelJobTxn, type KeyVersion, type PlainTxn, removeJobTxn, retryDeadTxn } from './admin-txns.ts';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { JobState, QueueKeys } from './keys.ts';
-import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';
+import { findUntracked, type JobEntry, scanEntries } from './scans.ts';
 import { decodeJob, decodeProgress, type JobError, type StoredJob } from './stored-job.ts';
 
 /** A stored job and its current state. */

@@ -2,11 +2,11 @@
 import type { KeyValue, Limits, ValueSpace } from '@quorate/client';
 import { eagerGenerator } from '@quorate/client/internal';
 import { callLimits } from '../shared/call-limits.ts';
+import { scan } from '../shared/scan.ts';
 import { type ListOptions, listJobs, listNames, withLimits } from './calls.ts';
 import { deleteRecords } from './history.ts';
 import type { QueueKeys } from './keys.ts';
 import { toJobId } from './options.ts';
-import { scan } from './scans.ts';
 import { decodeJob, type JobError, type StoredCompletion } from './stored-job.ts';
 
 /** A job that has completed. Times are in milliseconds since the Unix epoch. */

@@ -1,6 +1,7 @@
-/** Reads that span a whole queue: counts, key ranges in pages, the oldest and untracked jobs. */
-import { type CallOptions, type KeyValue, op, type ValueSpace } from '@quorate/client';
+/** Reads that span a whole queue: counts, index keys in pages, the oldest and untracked jobs. */
+import { type CallOptions, op, type ValueSpace } from '@quorate/client';
 import { endOfPrefix } from '@quorate/client/internal';
+import { scan } from '../shared/scan.ts';
 import type { KeyVersion } from './admin-txns.ts';
 import { type JobState, jobStates, type QueueKeys } from './keys.ts';
 import { findOldest } from './oldest-job.ts';
@@ -12,14 +13,6 @@ export interface JobEntry extends KeyVersion {
 
 /** The number of keys for each state, and of job records. */
 export type KeyCounts = Readonly<Record<JobState | 'completed' | 'job', number>>;
-
-export interface ScanRange {
-  readonly prefix: string;
-  /** Default: the end of the prefix. */
-  readonly end?: string;
-  readonly pageSize?: number;
-  readonly keysOnly?: boolean;
-}
 
 /** Counts at one revision. */
 export async function countKeys(db: ValueSpace, keys: QueueKeys, call: CallOptions): Promise<KeyCounts> {
@@ -37,22 +30,6 @@ export async function longestWaitMs(db: ValueSpace, keys: QueueKeys, call: CallO
     return { key: kvs[0]?.key.toString(), more };
   });
   return Math.max(0, nowMs - (oldest?.readyAtMs ?? nowMs));
-}
-
-/** Reads each page at the latest revision, so that a compaction cannot fail a slow scan. */
-export async function* scan(
-  db: ValueSpace,
-  { prefix, end, pageSize = 1_000, keysOnly = false }: ScanRange,
-  call: CallOptions,
-): AsyncGenerator<readonly KeyValue[], void, undefined> {
-  let from: Uint8Array = Buffer.from(prefix);
-  const range = { end: end ?? endOfPrefix(Buffer.from(prefix)), limit: pageSize, keysOnly };
-  for (;;) {
-    const { kvs, more } = await db.kv.get(from, range, call);
-    if (kvs.length > 0) yield kvs;
-    if (!more) return;
-    from = Buffer.concat([kvs.at(-1)!.key, Buffer.alloc(1)]);
-  }
 }
 
 /** Yields pages of the keys under `ready/`, `delayed/` or `active/`. */

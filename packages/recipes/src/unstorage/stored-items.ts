@@ -7,17 +7,10 @@
  * | `BASE~deadline/KEY` | Unix time in milliseconds at which an item with a TTL expires; has the item's lease |
  */
 import { compare, type KeyValue, KvError, op, type ValueSpace } from '@quorate/client';
-import {
-  checkTtl,
-  endOfPrefix,
-  valuesOnly,
-  warnOfMilliseconds,
-  warnOnce,
-  withTtlLeases,
-} from '@quorate/client/internal';
-import { scan } from '../queue/scans.ts';
+import { checkValueTtl, endOfPrefix, valuesOnly, warnOnce, withTtlLeases } from '@quorate/client/internal';
 import { isExpired } from '../shared/deadline.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
+import { scan } from '../shared/scan.ts';
 
 export class StoredItems {
   /** The key prefix of the items. */
@@ -56,8 +49,7 @@ export class StoredItems {
   async put(key: string, value: string | Uint8Array, ttl: number | undefined): Promise<void> {
     const { kv, clock } = this.#db;
     if (ttl === undefined) return void (await kv.put(this.prefix + key, value));
-    checkTtl(ttl);
-    warnOfMilliseconds('a value', ttl);
+    checkValueTtl(ttl);
     // As in Redis, an item outlasts the last millisecond of its TTL, because the clock rounds down.
     const deadlineMs = Math.floor(clock.wallMs() + ttl * 1_000) + 1;
     await withTtlLeases(this.#db, new Set([ttl]), {}, async (leases) => {
