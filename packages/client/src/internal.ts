@@ -31,7 +31,7 @@ export { messageFirst } from './common/logger.ts';
 export { Mailbox } from './common/mailbox.ts';
 export { retryDelayMs } from './common/retry-delay.ts';
 export { randomFraction, replaceSystem, type System, system, systemClock, systemRandom } from './common/system.ts';
-export { limitNames, shutdownLimitNames, within } from './common/time-limits.ts';
+export { checkDelay, limitNames, shutdownLimitNames, within } from './common/time-limits.ts';
 export { type TraceChannel, trace, traceSync } from './common/tracing.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './kv/ranges.ts';
 export { interceptTxnsWith, type TxnInterceptor } from './kv/txn-interceptors.ts';

@@ -1,7 +1,6 @@
 /** A factory for the jobs that applications pass to a handler in their unit tests. */
-import { inspect } from 'node:util';
 import { compare } from '@quorate/client';
-import { type OptionTable, parseStrictOptions } from '@quorate/client/internal';
+import { checkDelay, type OptionTable, parseStrictOptions } from '@quorate/client/internal';
 import type { ActiveJob } from '@quorate/recipes/queue';
 
 /** The members of a {@link MockJob} that a test can set. */
@@ -62,8 +61,7 @@ export function mockJob<Data>(members: MockJobMembers<Data>): MockJob<Data> {
     isOwner: () => compare.version(`mock-job/${id}`, signal.aborted ? '>' : '=', 0),
     finishOps: () => [],
     snooze: (delayMs: number): void => {
-      if (!Number.isFinite(delayMs))
-        throw new RangeError(`delayMs must be a number of milliseconds, not ${inspect(delayMs)}`);
+      checkDelay(delayMs);
       job.snoozedMs = Math.max(delayMs, 0);
     },
     updateProgress: async (progress: unknown): Promise<boolean> => {

@@ -1,4 +1,5 @@
-/** Timeouts and cancellation for operations that make several calls. */
+/** Delays, timeouts and cancellation for operations that make several calls. */
+import { inspect } from 'node:util';
 import { type Clock, withSignal } from '@quorate/base';
 import { acceptSignal, type OptionTable, parseOptions } from './check-options.ts';
 import { deadlineError } from './errors.ts';
@@ -24,6 +25,12 @@ const outageTimeoutMs = 15_000;
 /** Returns `limits` with a default timeout, for operations that must not wait out an outage. */
 export function withDefaultTimeout(limits: Limits): Limits {
   return { timeoutMs: outageTimeoutMs, ...parseOptions('a call', limits, limitNames) };
+}
+
+/** Accepts a negative delay, which is how callers express a due time that has passed. */
+export function checkDelay(delayMs: number): void {
+  if (Number.isFinite(delayMs)) return;
+  throw new RangeError(`delayMs must be a number of milliseconds, not ${inspect(delayMs)}`);
 }
 
 interface Scope {

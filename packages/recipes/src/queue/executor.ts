@@ -1,7 +1,15 @@
 /** Runs the handler for claimed jobs, limits concurrency, and records each outcome. */
 import { Deferred, debugAssert, TransientSet, Wakeup } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import { callListener, errorText, isNoSpace, randomFraction, trace, warnOnce } from '@quorate/client/internal';
+import {
+  callListener,
+  checkDelay,
+  errorText,
+  isNoSpace,
+  randomFraction,
+  trace,
+  warnOnce,
+} from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, storedJobOf } from './claim.ts';
@@ -12,7 +20,6 @@ import { didNotFit, finishJob, finishOps } from './finish-job.ts';
 import { type Completion, keepsCompleted } from './history.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
 import type { ClaimResult, FailureResult } from './job-store.ts';
-import { checkDelay } from './options.ts';
 import { invalidRecordMessage } from './stored-job.ts';
 import { type AttemptTraceEvent, attemptChannel, copyTraceContext } from './tracing.ts';
 import type { WorkerContext, WorkerSession } from './worker-session.ts';

@@ -1,6 +1,6 @@
 /** Validates the arguments of queues and workers. */
 import { inspect } from 'node:util';
-import { type OptionTable, parseStrictOptions } from '@quorate/client/internal';
+import { checkDelay, type OptionTable, parseStrictOptions } from '@quorate/client/internal';
 import type { QueueOptions, WorkOptions } from './job.ts';
 import { type JobState, jobStates, priorityMax } from './keys.ts';
 import type { JobOptions } from './stored-job.ts';
@@ -79,11 +79,6 @@ export function parseWorkOptions<Data>(given: WorkOptions<Data>): WorkOptions<Da
 export function checkDuration(name: string, value: number): void {
   if (Number.isFinite(value) && value >= 0) return;
   throw new RangeError(`${name} must be a number of milliseconds, not ${inspect(value)}`);
-}
-
-/** Accepts a negative delay, which is how callers express a due time that has passed. */
-export function checkDelay(delayMs: number): void {
-  if (!Number.isFinite(delayMs)) checkDuration('delayMs', delayMs);
 }
 
 /** Accepts a missing value. */
