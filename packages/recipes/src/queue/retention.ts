@@ -94,6 +94,7 @@ function completedJobs<Data>(
   };
 }
 
+/** Runs passes and reports their failures. A pass clears the problem of its source once it has succeeded. */
 async function repeat<Data>(
   { db, problems }: WorkerContext<Data>,
   source: EndedJobs['state'] | 'eviction',
@@ -103,7 +104,6 @@ async function repeat<Data>(
   while (!signal.aborted) {
     try {
       await pass();
-      problems.clear(source);
     } catch (error) {
       if (signal.aborted || error instanceof ClosedError) throw error;
       problems.report(source, error);
@@ -126,17 +126,19 @@ async function enforceLimits<Data>(context: WorkerContext<Data>, jobs: EndedJobs
  * pause, so the rate does not grow with the number of workers.
  */
 async function evictIfCrowded<Data>(context: WorkerContext<Data>, jobs: EndedJobs, signal: AbortSignal): Promise<void> {
-  const { db, keys } = context;
+  const { db, keys, problems } = context;
   const counting = { prefix: true, countOnly: true };
   const before = (await isCrowding(context))
     ? await db.kv.get(keys.list('completed'), counting, { signal })
     : undefined;
   await sleep(db.clock, eviction.pauseMs, signal);
-  if (before === undefined || !(await isCrowding(context))) return;
-  warnOnce(
-    `queue ${keys.name} deletes completed jobs early, because the store is nearly full; keep fewer, or raise the quota`,
-  );
-  await trim(context, jobs, Math.floor(before.count * (1 - eviction.fraction)), signal);
+  if (before !== undefined && (await isCrowding(context))) {
+    warnOnce(
+      `queue ${keys.name} deletes completed jobs early, because the store is nearly full; keep fewer, or raise the quota`,
+    );
+    await trim(context, jobs, Math.floor(before.count * (1 - eviction.fraction)), signal);
+  }
+  problems.clear('eviction');
 }
 
 /** Deleting keys does not help against old revisions, so only the size of the live data counts. */
