@@ -93,7 +93,7 @@ export class Publisher {
     return Publisher.#byHandle.get(db)!;
   }
 
-  /** Returns a publisher with a queue of its own, which it writes once `predecessor` has settled. */
+  /** Returns a publisher with a separate queue, which it writes once `predecessor` has settled. */
   fork(predecessor: Promise<unknown> | undefined): Publisher {
     return new Publisher(this.#db, this.#queuedBytes, predecessor);
   }

@@ -78,7 +78,7 @@ export class StoredItems {
 
   /**
    * Deletes the deadlines of a range that has no items, or else leaves them to their leases. It is a
-   * request of its own, because retrying a denied delete of items would reorder it with later writes.
+   * separate request, because retrying a denied delete of items would reorder it with later writes.
    */
   async #deleteDeadlines(key: string, range: { readonly prefix?: boolean }): Promise<void> {
     const items = this.prefix + key;
