@@ -22,7 +22,7 @@ function clusterWithLimit(limitOf = (): number => 1.5 * mebibyte): MiniCluster {
 }
 
 /** Starts an adapter on a namespace with one socket, which records the data of its packets. */
-function startReplica(cluster: MiniCluster, id: string) {
+function startReplica(cluster: MiniCluster, id: string, db = cluster.client(), name = '/') {
   const received: unknown[] = [];
   const problems: unknown[] = [];
   const onGap = vi.fn();
@@ -37,7 +37,6 @@ function startReplica(cluster: MiniCluster, id: string) {
     leave: (room: string) => adapter.del(id, room),
     disconnect: (): unknown => received.push('disconnect'),
   };
-  const db = cluster.client();
   const Adapter = createAdapter(db, {
     heartbeatInterval: 600_000,
     heartbeatTimeout: 600_000,
@@ -45,7 +44,7 @@ function startReplica(cluster: MiniCluster, id: string) {
     onProblem: (problem) => problem !== undefined && problems.push(problem),
   });
   const adapter = new Adapter({
-    name: '/',
+    name,
     server: { opts: {}, encoder: { encode: () => [] } },
     sockets: new Map([[id, socket]]),
     _onServerSideEmit: ([, acknowledge]: [string, (id: string) => void]) => acknowledge(id),
@@ -133,6 +132,19 @@ describe('large messages', () => {
     expect(sizes.filter((size) => size > mebibyte).length).toBeLessThan(3);
     await cluster.clock.run(100);
     expect(b.received).toEqual(['first', large, 'last']);
+  });
+
+  test('count toward one queue limit for all namespaces of a handle', async () => {
+    const cluster = new MiniCluster();
+    const db = cluster.client();
+    const [first, second] = [startReplica(cluster, 'a', db, '/first'), startReplica(cluster, 'b', db, '/second')];
+    await cluster.clock.run(1_000);
+    cluster.network.dropsRequest = () => true;
+    // Each namespace gets a separate publisher, and queues 20 MiB of the 32 MiB that the handle allows.
+    const data = Buffer.alloc(1.25 * mebibyte);
+    for (const { emit } of [first, second]) for (let i = 0; i < 16; i++) emit(data);
+    await cluster.clock.run(10);
+    expect([first.problems, second.problems]).toMatchObject([[], [{ code: 'tooManyRequests' }]]);
   });
 
   test('fail fetchSockets with the reason if the response exceeds the limit', async () => {
