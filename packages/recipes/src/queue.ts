@@ -25,7 +25,7 @@ import type { ActiveJob, QueueOptions, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
 import { JobHistory } from './queue/job-history.ts';
 import { JobResults } from './queue/job-results.ts';
-import { activeCount, type JobState, QueueKeys } from './queue/keys.ts';
+import { activeCount, type JobState, jobStates, QueueKeys } from './queue/keys.ts';
 import {
   checkFunction,
   checkJobOptions,
@@ -128,6 +128,11 @@ const namelessAdd = 'add(data, options), which unlike BullMQ takes no job name,'
 const duplicateWarning =
   'a prepared job was not added, because its id is in use by a waiting, active or dead job; ' +
   "prepare it with another id, or with ifExists: 'skip' if this is intended";
+/**
+ * Marks the calls of `counts` that need not count the history. Metrics call that method, and not a
+ * private one, because a subclass may override it.
+ */
+const metricsLimits = new WeakSet<Limits>();
 
 /**
  * A job queue shared by any number of producers and workers. A job is retried when its handler
@@ -407,16 +412,20 @@ export class Queue<Data = any> {
   counts(limits?: Limits): Promise<JobCounts>;
   async counts(limits: Limits = {}, ...extra: unknown[]): Promise<JobCounts> {
     const own = callLimits('counts(options)', limits, extra);
-    const { job, ready, delayed, active, dead, completed } = await countKeys(this.#db, this.#keys, own);
+    const history = metricsLimits.has(limits) ? [] : (['completed'] as const);
+    const groups = [...jobStates, ...history, 'job'] as const;
+    const { job, ready, delayed, active, dead, completed = 0 } = await countKeys(this.#db, this.#keys, groups, own);
     const counts = { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead };
     return completed > 0 || keepsCompleted(this.#options) ? { ...counts, completed } : counts;
   }
 
   /** @internal */
   async readMetrics(limits: Limits): Promise<{ name: string; counts: JobCounts; waitMs: number }> {
+    const marked = { ...limits };
+    metricsLimits.add(marked);
     // Alerts may sum the jobs of all states, so those that have completed are left out.
     const [{ completed: _, ...counts }, waitMs] = await Promise.all([
-      this.counts(limits),
+      this.counts(marked),
       longestWaitMs(this.#db, this.#keys, limits),
     ]);
     return { name: this.#keys.name, counts, waitMs };

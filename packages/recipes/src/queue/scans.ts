@@ -3,7 +3,7 @@ import { type CallOptions, op, type ValueSpace } from '@quorate/client';
 import { endOfPrefix } from '@quorate/client/internal';
 import { scan } from '../shared/scan.ts';
 import type { KeyVersion } from './admin-txns.ts';
-import { type JobState, jobStates, type QueueKeys } from './keys.ts';
+import type { JobState, QueueKeys } from './keys.ts';
 import { findOldest } from './oldest-job.ts';
 
 /** A job and the key that puts it in its state. */
@@ -11,15 +11,17 @@ export interface JobEntry extends KeyVersion {
   readonly id: string;
 }
 
-/** The number of keys for each state, and of job records. */
-export type KeyCounts = Readonly<Record<JobState | 'completed' | 'job', number>>;
-
-/** Counts at one revision. */
-export async function countKeys(db: ValueSpace, keys: QueueKeys, call: CallOptions): Promise<KeyCounts> {
-  const groups = [...jobStates, 'completed', 'job'] as const;
+/** Counts the keys of each group at one revision. On etcd, the cost grows with the size of the groups. */
+export async function countKeys<Group extends JobState | 'completed' | 'job'>(
+  db: ValueSpace,
+  keys: QueueKeys,
+  groups: readonly Group[],
+  call: CallOptions,
+): Promise<Record<Group, number>> {
   const success = groups.map((group) => op.get(keys.list(group), { prefix: true, countOnly: true }));
   const { responses } = await db.kv.txn({ success }, call);
-  return Object.fromEntries(groups.map((group, i) => [group, responses[i]!.responseRange!.count])) as KeyCounts;
+  const counts = groups.map((group, i) => [group, responses[i]!.responseRange!.count]);
+  return Object.fromEntries(counts) as Record<Group, number>;
 }
 
 /** Returns how long the oldest job has been ready to run, or 0 if none is. */
@@ -53,7 +55,7 @@ export async function* scanEntries(
  * made in a full store looks. The queue is scanned only if the counts show that there are any.
  */
 export async function findUntracked(db: ValueSpace, keys: QueueKeys, call: CallOptions): Promise<JobEntry[]> {
-  const { job, ready, delayed, active } = await countKeys(db, keys, call);
+  const { job, ready, delayed, active } = await countKeys(db, keys, ['job', 'ready', 'delayed', 'active'], call);
   if (job <= ready + delayed + active) return [];
   const { revision } = (await db.kv.get(keys.paused, {}, call)).header;
   // While its record is unchanged, a job only moves forward in this order, so it cannot be missed.
