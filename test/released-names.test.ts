@@ -17,6 +17,25 @@ describe.each(Object.entries({ quorate, 'quorate/client': client, recipes: parts
   });
 });
 
+describe('JobCounts', () => {
+  test('has exactly the four states as keys, each with a number', () => {
+    expectTypeOf<keyof parts.JobCounts>().toEqualTypeOf<'ready' | 'delayed' | 'active' | 'dead'>();
+    expectTypeOf<Record<parts.JobState, string>>().toExtend<Record<keyof parts.JobCounts, string>>();
+    expectTypeOf<parts.JobCounts[keyof parts.JobCounts]>().toEqualTypeOf<number>();
+  });
+
+  test('can be the result of counts in a mock, a subclass and a caller', () => {
+    class Subclass extends parts.Queue {
+      override counts(): Promise<parts.JobCounts> {
+        return super.counts();
+      }
+    }
+    expectTypeOf<Subclass>().toExtend<parts.Queue>();
+    expectTypeOf<{ counts(): Promise<parts.JobCounts> }>().toExtend<Pick<parts.Queue, 'counts'>>();
+    expectTypeOf<parts.Queue['counts']>().returns.resolves.toExtend<parts.JobCounts>();
+  });
+});
+
 describe('deprecated aliases', () => {
   test('renamed types are identical to their replacements', () => {
     type Put = current.ResponseWithHeader<current.PutResponse>;

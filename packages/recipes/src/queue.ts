@@ -115,6 +115,10 @@ export interface JobCounts {
   readonly delayed: number;
   readonly active: number;
   readonly dead: number;
+}
+
+/** The result of {@link Queue.counts}. */
+export interface QueueCounts extends JobCounts {
   /** The jobs in {@link Queue.history}. Missing if there are none, and this object has no option to keep them. */
   readonly completed?: number;
 }
@@ -409,8 +413,8 @@ export class Queue<Data = any> {
   }
 
   /** Counts the jobs in each state, at one revision. */
-  counts(limits?: Limits): Promise<JobCounts>;
-  async counts(limits: Limits = {}, ...extra: unknown[]): Promise<JobCounts> {
+  counts(limits?: Limits): Promise<QueueCounts>;
+  async counts(limits: Limits = {}, ...extra: unknown[]): Promise<QueueCounts> {
     const own = callLimits('counts(options)', limits, extra);
     const history = metricsLimits.has(limits) ? [] : (['completed'] as const);
     const groups = [...jobStates, ...history, 'job'] as const;
