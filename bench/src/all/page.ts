@@ -32,7 +32,7 @@ const driftNote = "The host's speed drifted during this measurement, so do not c
 
 const generators: Readonly<Record<string, Generator>> = {
   headline: tableOf('callers', formatHeadline),
-  'headline-one-member': tableOf('one-member', (rows) => formatOneMember(rows, ['quorate', 'sqlite'])),
+  'headline-one-member': tableOf('one-member', (rows) => formatOneMember(rows, ['quorate', 'thread', 'sqlite'])),
   'headline-busy': tableOf('busy', ([row]) => formatBusyHeadline(row!)),
   'one-member': tableOf('one-member', formatOneMember),
   callers: tableOf('callers', formatCallers),

@@ -10,7 +10,10 @@ export interface Step {
 
 /** The steps of the README come first, and then those of the user manual. */
 export const steps: Readonly<Record<StepName, Step>> = {
-  'one-member': { commands: ['one-member'], smoke: '--rounds 1 --seconds 0.1 --warm-up 0.1' },
+  'one-member': {
+    commands: ['one-member', 'one-member --operations get --keys 1000000'],
+    smoke: '--keys 10000 --rounds 1 --seconds 0.1 --warm-up 0.1',
+  },
   callers: { commands: ['callers --warm-up 1'], smoke: '--workloads put-100,jobs --turns 1 --warm-up 0.1' },
   busy: {
     commands: ['busy --seconds 1.5'],

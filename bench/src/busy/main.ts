@@ -1,13 +1,14 @@
 /**
- * Three application processes each call their own embedded member, by default and with `thread`,
- * or one Redis server. They are idle, keep their event loops 70% busy, block, or fill libuv's
- * thread pool. The setups alternate in turns. It also measures what `thread` costs.
+ * Three application processes each call their own embedded member, or one Redis server. The member
+ * runs by default, with `thread`, or with `thread` and `localReads` (the setup `local`). The processes
+ * are idle, keep their event loops 70% busy, block, or fill libuv's thread pool. The setups alternate
+ * in turns. It also measures what `thread` costs.
  *
- *   npm run bench -- busy [--setups redis,default,thread] [--parts latency,throughput,stalls,startup]
- *     [--turns 5] [--seconds 2] [--warm-up 2] [--task-ms 5] [--block-seconds 2] [--trials 2]
- *     [--directory DIR] [--output DIR]
+ *   npm run bench -- busy [--setups redis,default,thread,local]
+ *     [--parts latency,throughput,stalls,startup] [--turns 5] [--seconds 2] [--warm-up 2]
+ *     [--task-ms 5] [--block-seconds 2] [--trials 2] [--directory DIR] [--output DIR]
  *
- * It needs `redis-server`, and takes about three minutes. `--seconds` is the length of a latency
+ * It needs `redis-server`, and takes about four minutes. `--seconds` is the length of a latency
  * turn; a throughput turn is half as long. `--trials` repeats each stall.
  */
 import { rmSync } from 'node:fs';
@@ -19,6 +20,7 @@ import { choose, millisOf, positiveInteger } from '../common/choose.ts';
 import { cpuMicrosOf } from '../common/rate.ts';
 import { currentCommit, describeHardware, resultsDirectory, writeResults } from '../common/results.ts';
 import { Application, Deployment } from '../reads/deployment.ts';
+import type { PacedResult } from '../reads/protocol.ts';
 import { findRedis, killAll } from '../servers/clusters.ts';
 import { root } from '../servers/servers.ts';
 import { type BusyRow, formatBusy, type Measure, type Samples, type Setup, setups } from './report.ts';
@@ -44,6 +46,8 @@ const basePort = 27_950;
 const callers = 100;
 /** How long writes run before and after a replica blocks. */
 const marginMs = 300;
+/** How long reads run before a latency turn, because an idle member holds no read lease. */
+const leaseWarmUpMs = 200;
 /** Too large for the member to write to its WAL without another thread. */
 const largeValueBytes = 8 * 1024;
 
@@ -79,7 +83,8 @@ process.stdout.write(`${formatBusy(row)}\n\nwritten to ${file}\n`);
 
 function start(setup: Setup): Promise<Deployment> {
   const common = { directory: join(values.directory, setup), port: basePort + 3 * setups.indexOf(setup) };
-  return Deployment.start(setup === 'redis' ? common : { ...common, checkout: root, thread: setup === 'thread' });
+  if (setup === 'redis') return Deployment.start(common);
+  return Deployment.start({ ...common, checkout: root, thread: setup !== 'default', localReads: setup === 'local' });
 }
 
 /** Takes `count` samples of each setup. Reversing the order keeps it from favoring one of them. */
@@ -107,13 +112,15 @@ async function warmUp(deployment: Deployment): Promise<Sample> {
 }
 
 async function measureLatency(deployment: Deployment): Promise<Sample> {
-  const meansWith = async (turn: { readonly taskMs: number }): Promise<[putMs: number, getMs: number]> => {
+  const meansWith = async (turn: { readonly taskMs: number }): Promise<[number, number, number]> => {
     const results = await deployment.callAll('runPaced', { ...turn, durationMs: turnMs });
-    return [mean(results.map(({ putMeanMs }) => putMeanMs)), mean(results.map(({ getMeanMs }) => getMeanMs))];
+    const meanOf = (field: keyof PacedResult): number => mean(results.map((result) => result[field]));
+    return [meanOf('putMeanMs'), meanOf('getMeanMs'), meanOf('writtenGetMeanMs')];
   };
-  const [idlePutMs, idleGetMs] = await meansWith({ taskMs: 0 });
-  const [busyPutMs, busyGetMs] = await meansWith({ taskMs });
-  return { idlePutMs, idleGetMs, busyPutMs, busyGetMs };
+  await deployment.callAll('runPaced', { taskMs: 0, durationMs: leaseWarmUpMs });
+  const [idlePutMs, idleGetMs, idleWrittenGetMs] = await meansWith({ taskMs: 0 });
+  const [busyPutMs, busyGetMs, busyWrittenGetMs] = await meansWith({ taskMs });
+  return { idlePutMs, idleGetMs, idleWrittenGetMs, busyPutMs, busyGetMs, busyWrittenGetMs };
 }
 
 async function measureThroughput(deployment: Deployment): Promise<Sample> {
@@ -160,7 +167,7 @@ async function rolesOf(deployment: Deployment): Promise<Record<'leader' | 'follo
 async function measureStartup(setup: Setup): Promise<Sample> {
   if (setup === 'redis') return {};
   const dataDir = join(values.directory, 'standalone');
-  const options = { dataDir, ...(setup === 'thread' ? { thread: true } : {}) };
+  const options = { dataDir, thread: setup !== 'default', localReads: setup === 'local' };
   const application = new Application({ library: join(root, 'packages'), options });
   try {
     return { startupMs: await application.call('startupMs'), startedBytes: await application.call('residentBytes') };

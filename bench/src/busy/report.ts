@@ -2,11 +2,11 @@
 import { count, megabytes, millis, times } from '../common/format.ts';
 import { markdownTable, median } from '../common/report.ts';
 
-export const setups = ['redis', 'default', 'thread'] as const;
+export const setups = ['redis', 'default', 'thread', 'local'] as const;
 export type Setup = (typeof setups)[number];
 
 export type Measure =
-  | `${'idle' | 'busy'}${'Put' | 'Get'}Ms`
+  | `${'idle' | 'busy'}${'Put' | 'Get' | 'WrittenGet'}Ms`
   | `${'blocked' | 'fullPool'}${'PutMs' | 'Elections'}`
   | `${'put' | 'get'}${'sPerSecond' | 'CpuMicros'}`
   | `${'started' | 'loaded'}Bytes`
@@ -26,6 +26,14 @@ export interface BusyRow {
 type Cell = (setup: Setup) => string | undefined;
 type Line = readonly [title: string, cell: Cell];
 
+const titles: Readonly<Record<Setup, string>> = {
+  redis: 'Redis',
+  default: 'default',
+  thread: '`thread`',
+  local: '`thread` and `localReads`',
+};
+const writtenKeyTitle = 'the same for a key that is being written';
+
 /** Formats the table of busy applications and the table of what `thread` costs. */
 export function formatBusy(row: BusyRow): string {
   const { samples } = row;
@@ -36,6 +44,7 @@ export function formatBusy(row: BusyRow): string {
   const costs = tableOf('idle application', [
     ['mean put latency', medianOf(samples.idlePutMs, inMs, 'redis')],
     ['mean get latency', medianOf(samples.idleGetMs, inMs, 'redis')],
+    [writtenKeyTitle, medianOf(samples.idleWrittenGetMs, inMs, 'redis')],
     ['puts/s, 100 callers', medianOf(samples.putsPerSecond, count, 'default')],
     ['gets/s, 100 callers', medianOf(samples.getsPerSecond, count, 'default')],
     ['CPU per put in all processes (µs)', medianOf(samples.putCpuMicros, count)],
@@ -56,6 +65,7 @@ function headlineOf({ samples, taskMs, blockMs }: BusyRow): Line[] {
   return [
     [`mean put latency, ${taskMs} ms tasks`, medianOf(samples.busyPutMs, inMs, 'redis')],
     [`mean get latency, ${taskMs} ms tasks`, medianOf(samples.busyGetMs, inMs, 'redis')],
+    [writtenKeyTitle, medianOf(samples.busyWrittenGetMs, inMs, 'redis')],
     [`longest put while the leader's application blocks for ${blockMs / 1_000} s`, stallOf(samples, 'blocked')],
   ];
 }
@@ -85,7 +95,11 @@ function inMs(ms: number): string {
   return `${millis(ms)} ms`;
 }
 
+/** Omits the rows and the setups that were not measured. */
 function tableOf(title: string, rows: readonly Line[]): string {
-  const lines = rows.map(([name, cell]) => [name, ...setups.map((setup) => cell(setup) ?? '–')]);
-  return markdownTable([title, 'Redis', 'default', '`thread`'], lines);
+  const columns = setups.filter((setup) => rows.some(([, cell]) => cell(setup) !== undefined));
+  const lines = rows
+    .filter(([, cell]) => columns.some((setup) => cell(setup) !== undefined))
+    .map(([name, cell]) => [name, ...columns.map((setup) => cell(setup) ?? '–')]);
+  return markdownTable([title, ...columns.map((setup) => titles[setup])], lines);
 }

@@ -1,10 +1,11 @@
 /**
  * Child process of `one-member` and `compare-embedded`. It opens one store, and runs closed-loop
- * callers on random keys among 10,000 for each turn that its parent requests.
+ * callers on random keys for each turn that its parent requests.
  */
+import { existsSync } from 'node:fs';
 import { openStore, type Store, type StoreOptions } from './stores.ts';
 
-export type CallerOptions = StoreOptions & { readonly valueBytes: number };
+export type CallerOptions = StoreOptions & { readonly keyCount: number; readonly valueBytes: number };
 
 export interface Turn {
   readonly operation: 'put' | 'get';
@@ -20,17 +21,23 @@ export interface TurnResult {
 }
 
 const options = JSON.parse(process.argv[2]!) as CallerOptions;
-const keys = Array.from({ length: 10_000 }, (_, i) => String(i).padStart(8, '0'));
+const keys = Array.from({ length: options.keyCount }, (_, i) => String(i).padStart(8, '0'));
 /** Values vary, because SQLite neither writes nor syncs a row that is unchanged. */
 const values = Array.from({ length: 1_000 }, (_, i) => String(i).padEnd(options.valueBytes, 'v'));
+const keysPerWrite = 10_000;
 const opened = openAndFill();
 
 process.on('message', async (turn: Turn) => process.send!(await run(await opened, turn)));
 process.on('disconnect', () => process.exit());
 
+/** A data directory that exists was filled by an earlier process. */
 async function openAndFill(): Promise<Store> {
+  const isNew = !existsSync(options.dataDir);
   const store = await openStore(options);
-  await store.putAll(keys.map((key) => [key, pick(values)]));
+  for (let at = 0; isNew && at < keys.length; at += keysPerWrite)
+    await store.putAll(keys.slice(at, at + keysPerWrite).map((key) => [key, pick(values)]));
+  // Puts pay for invalidating the read cache only after the first get.
+  await store.get(keys[0]!);
   return store;
 }
 
@@ -41,7 +48,7 @@ async function run(store: Store, { operation, callers, durationMs }: Turn): Prom
     // A timer could not end the turn, because a synchronous store never yields to the event loop.
     while (performance.now() - startedMs < durationMs) {
       if (operation === 'put') await store.put(pick(keys), pick(values));
-      else if (typeof (await store.get(pick(keys))) !== 'string') throw new Error(`${options.store} lost a key`);
+      else if (!(await store.get(pick(keys)))) throw new Error(`${options.store} lost a key`);
       calls++;
     }
   };

@@ -1,13 +1,13 @@
 /**
- * Compares `text.get` and `text.put` of one embedded member with `node:sqlite` and with plain lmdb.
- * All three sync a put to disk before it completes. Each store has its own process, and they
- * alternate in short turns. Results are medians over the rounds.
+ * Compares `text.get` and `text.put` of one embedded member, with and without `thread`, with
+ * `node:sqlite` and with plain lmdb. All of them sync a put to disk before it completes. Each store
+ * has its own process, and they alternate in short turns. Results are medians over the rounds.
  *
- *   npm run bench -- one-member [--operations get,put] [--callers 1,100] [--rounds 7]
+ *   npm run bench -- one-member [--operations get,put] [--callers 1,100] [--keys 10000] [--rounds 7]
  *     [--seconds 0.3] [--warm-up 1] [--directory DIR] [--output DIR]
  *
  * It needs Node.js 22.13 or later. `--seconds` is the length of a turn, and `--warm-up` is in seconds
- * per store and load.
+ * per store and load. Gets of 10,000 keys hit the read cache, and gets of a million keys miss it.
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,13 +17,14 @@ import { choose, millisOf, positiveInteger } from '../common/choose.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { root } from '../servers/servers.ts';
 import { Caller } from './caller.ts';
-import { formatOneMember, type Load, type OneMemberRow, stores } from './report.ts';
+import { cachedKeyCount, formatOneMember, type Load, type OneMemberRow, type StoreName, stores } from './report.ts';
 import { loadSqlite } from './stores.ts';
 
 const { values } = parseArgs({
   options: {
     operations: { type: 'string', default: 'get,put' },
     callers: { type: 'string', default: '1,100' },
+    keys: { type: 'string', default: String(cachedKeyCount) },
     rounds: { type: 'string', default: '7' },
     seconds: { type: 'string', default: '0.3' },
     'warm-up': { type: 'string', default: '1' },
@@ -31,9 +32,9 @@ const { values } = parseArgs({
     output: { type: 'string', default: resultsDirectory },
   },
 });
-const loads = choose('operation', values.operations, ['get', 'put'] as const).flatMap((operation) =>
-  values.callers.split(',').map((callers): Load => ({ operation, callers: positiveInteger('--callers', callers) })),
-);
+const operations = choose('operation', values.operations, ['get', 'put'] as const);
+const callerCounts = values.callers.split(',').map((callers) => positiveInteger('--callers', callers));
+const keyCount = positiveInteger('--keys', values.keys);
 const roundCount = positiveInteger('--rounds', values.rounds);
 const turnMs = millisOf('--seconds', values.seconds);
 const warmUpMs = millisOf('--warm-up', values['warm-up']);
@@ -42,22 +43,28 @@ loadSqlite();
 mkdirSync(values.directory, { recursive: true });
 const directory = mkdtempSync(join(values.directory, 'quorate-bench-one-member-'));
 const library = join(root, 'packages', 'quorate', 'dist', 'index.js');
-const callers = new Map(
-  stores.map((store) => [store, new Caller({ store, library, dataDir: join(directory, store), valueBytes: 256 })]),
-);
+const callers = new Map(stores.map((store) => [store, start(store)]));
 const rows: OneMemberRow[] = [];
 try {
-  // One caller alone makes too few puts for V8 to optimize the write path during its warm-up.
-  for (const caller of callers.values()) await caller.run({ operation: 'put', callers: 100, durationMs: warmUpMs });
-  for (const load of loads) rows.push(await measure(load));
+  for (const operation of operations) {
+    // One caller alone makes too few calls to fill the read cache, or for V8 to optimize the write path.
+    for (const caller of callers.values()) await caller.run({ operation, callers: 100, durationMs: 2 * warmUpMs });
+    for (const count of callerCounts) rows.push(await measure({ operation, callers: count }));
+  }
 } finally {
   await Promise.all([...callers.values()].map((caller) => caller.kill()));
   rmSync(directory, { recursive: true, force: true });
 }
 process.stdout.write(`${formatOneMember(rows)}\n\nwritten to ${writeResults(values.output, { rows })}\n`);
 
+function start(name: StoreName): Caller {
+  const common = { dataDir: join(directory, name), keyCount, valueBytes: 256 };
+  if (name === 'sqlite' || name === 'lmdb') return new Caller({ ...common, store: name });
+  return new Caller({ ...common, store: 'quorate', library, thread: name === 'thread' });
+}
+
 async function measure(load: Load): Promise<OneMemberRow> {
-  const rates = { quorate: [] as number[], sqlite: [] as number[], lmdb: [] as number[] };
+  const rates = { quorate: [] as number[], thread: [] as number[], sqlite: [] as number[], lmdb: [] as number[] };
   const order = [...callers];
   for (const [, caller] of order) await caller.run({ ...load, durationMs: warmUpMs });
   for (let round = 0; round < roundCount; round++) {
@@ -68,5 +75,5 @@ async function measure(load: Load): Promise<OneMemberRow> {
     // Rotating the order keeps it from favoring one store.
     order.push(order.shift()!);
   }
-  return { ...load, rates };
+  return { ...load, keyCount, rates };
 }

@@ -9,3 +9,13 @@ test('forms ratios to SQLite within each round, because the speed of the host va
     '| get, one caller | 800/s (3.00×) | 200/s | 100/s (0.50×) |',
   ]);
 });
+
+test('reports cache hits and cache misses in separate rows', () => {
+  const load = { operation: 'get', callers: 100, rates: { quorate: [300], thread: [200], sqlite: [100] } } as const;
+  expect(formatOneMember([10_000, 1_000_000].map((keyCount) => ({ ...load, keyCount }))).split('\n')).toEqual([
+    '| one member | quorate | with `thread` | `node:sqlite` |',
+    '| --- | --- | --- | --- |',
+    '| get of 10,000 keys (cache hits), 100 callers | 300/s (3.00×) | 200/s (2.00×) | 100/s |',
+    '| get of 1,000,000 keys (cache misses), 100 callers | 300/s (3.00×) | 200/s (2.00×) | 100/s |',
+  ]);
+});

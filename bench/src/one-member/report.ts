@@ -3,27 +3,43 @@ import { count, times } from '../common/format.ts';
 import { markdownTable, median } from '../common/report.ts';
 import type { Turn } from './caller-process.ts';
 
-export const stores = ['quorate', 'sqlite', 'lmdb'] as const;
+export const stores = ['quorate', 'thread', 'sqlite', 'lmdb'] as const;
 export type StoreName = (typeof stores)[number];
+
+/** The default number of keys. All of them fit in the read cache. */
+export const cachedKeyCount = 10_000;
 
 export type Load = Omit<Turn, 'durationMs'>;
 
 export interface OneMemberRow extends Load {
-  /** The calls per second of each store, by round. */
-  readonly rates: Readonly<Record<StoreName, readonly number[]>>;
+  readonly keyCount?: number;
+  /** The calls per second of each store that was measured, by round. */
+  readonly rates: Readonly<Partial<Record<StoreName, readonly number[]>>>;
 }
 
-const titles: Readonly<Record<StoreName, string>> = { quorate: 'quorate', sqlite: '`node:sqlite`', lmdb: 'plain lmdb' };
+const titles: Readonly<Record<StoreName, string>> = {
+  quorate: 'quorate',
+  thread: 'with `thread`',
+  sqlite: '`node:sqlite`',
+  lmdb: 'plain lmdb',
+};
 
 /** Formats the median rates, each with the median of the rounds' ratios to SQLite. */
-export function formatOneMember(rows: readonly OneMemberRow[], columns: readonly StoreName[] = stores): string {
-  const lines = rows.map(({ operation, callers, rates }) => [
-    `${operation}, ${callers === 1 ? 'one caller' : `${count(callers)} callers`}`,
+export function formatOneMember(rows: readonly OneMemberRow[], wanted: readonly StoreName[] = stores): string {
+  const columns = wanted.filter((store) => rows.every(({ rates }) => store in rates));
+  const lines = rows.map(({ operation, keyCount, callers, rates }) => [
+    `${operation}${describeKeys(operation, keyCount)}, ${callers === 1 ? 'one caller' : `${count(callers)} callers`}`,
     ...columns.map((store) => {
-      const rate = `${count(median(rates[store]))}/s`;
-      const ratio = median(rates[store].map((own, round) => own / rates.sqlite[round]!));
+      const rate = `${count(median(rates[store]!))}/s`;
+      const ratio = median(rates[store]!.map((own, round) => own / rates.sqlite![round]!));
       return store === 'sqlite' ? rate : `${rate} (${times(ratio)})`;
     }),
   ]);
   return markdownTable(['one member', ...columns.map((store) => titles[store])], lines);
+}
+
+function describeKeys(operation: Load['operation'], keyCount: number | undefined): string {
+  if (operation === 'put' || keyCount === undefined) return '';
+  const outcome = keyCount <= cachedKeyCount ? ' (cache hits)' : keyCount >= 1_000_000 ? ' (cache misses)' : '';
+  return ` of ${count(keyCount)} keys${outcome}`;
 }

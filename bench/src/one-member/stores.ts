@@ -12,6 +12,9 @@ interface MemberOptions {
   /** The path of a checkout's `quorate` module. */
   readonly library: string;
   readonly shared?: boolean;
+  readonly thread?: boolean;
+  /** Reads with `kv.get`, which bypasses the read cache, instead of `text.get`. */
+  readonly usesKvGet?: boolean;
   /** Makes the member a one-member cluster that listens for peers on this port. */
   readonly peerPort?: number;
 }
@@ -51,12 +54,14 @@ export function loadSqlite(): SqliteModule {
   }
 }
 
-async function openMember({ library, dataDir, shared = false, peerPort }: MemberOptions): Promise<Store> {
+async function openMember(options: MemberOptions): Promise<Store> {
+  const { library, dataDir, shared = false, thread, usesKvGet, peerPort } = options;
   const { open } = (await import(pathToFileURL(library).href)) as typeof import('quorate');
   const cluster = peerPort === undefined ? {} : { cluster: { members: { default: `http://127.0.0.1:${peerPort}` } } };
-  const { text } = await open({ dataDir, shared, tuning: { quotaBackendBytes: 8 * 1024 ** 3 }, ...cluster });
+  const tuning = { quotaBackendBytes: 8 * 1024 ** 3 };
+  const { text, kv } = await open({ dataDir, shared, tuning, ...cluster, ...(thread ? { thread } : {}) });
   return {
-    get: (key) => text.get(key),
+    get: usesKvGet ? (key) => kv.get(key) : (key) => text.get(key),
     put: (key, value) => text.put(key, value),
     putAll: (entries) => text.putAll(entries),
   };
@@ -68,7 +73,7 @@ function openSqlite(dataDir: string): Store {
   db.exec(`
     PRAGMA journal_mode = WAL;
     PRAGMA synchronous = FULL;
-    PRAGMA cache_size = -65536;
+    PRAGMA cache_size = -524288;
     CREATE TABLE kv (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
   `);
   const select = db.prepare('SELECT value FROM kv WHERE key = ?');

@@ -86,10 +86,12 @@ async function connect(store: Store): Promise<Database> {
   const recipe = (await load('recipes/dist/express-session.js')) as typeof import('@quorate/recipes/express-session');
   const gauges = new Map<string, () => number>();
   const meter: Meter = { ...silentMeter, observedGauge: ({ name }, read) => void gauges.set(name, read) };
-  const db = await open(store.options.localReads === true ? { ...store.options, meter } : store.options);
+  // A member on its own thread accepts no meter.
+  const observesLease = store.options.localReads === true && !store.options.thread;
+  const db = await open(observesLease ? { ...store.options, meter } : store.options);
   return {
     get lacksLease() {
-      return store.options.localReads === true && gauges.get('quorate_read_lease_held')!() === 0;
+      return observesLease && gauges.get('quorate_read_lease_held')!() === 0;
     },
     get isLeader() {
       return db.isLeader;
@@ -132,22 +134,24 @@ async function run(db: Database, { operation, callers, durationMs, valueBytes }:
 
 async function runPaced(db: Database, { durationMs, taskMs }: PacedTurn): Promise<PacedResult> {
   const untilMs = performance.now() + durationMs;
-  const meanMsOf = async (call: (key: string) => Promise<unknown>): Promise<number> => {
+  const meanMsOf = async (call: () => Promise<unknown>): Promise<number> => {
     const latencies = new Histogram();
     while (performance.now() < untilMs) {
       const startedMs = performance.now();
-      await call(randomKey(keys.length));
+      await call();
       latencies.record(performance.now() - startedMs);
       await sleep(Math.random() * pauseMsMax);
     }
     return latencies.meanMs;
   };
-  const [getMeanMs, putMeanMs] = await Promise.all([
-    meanMsOf((key) => db.get(key)),
-    meanMsOf((key) => db.put(key, value)),
+  const [unchangedKey, writtenKey] = keys as [string, string];
+  const [getMeanMs, writtenGetMeanMs, putMeanMs] = await Promise.all([
+    meanMsOf(() => db.get(unchangedKey)),
+    meanMsOf(() => db.get(writtenKey)),
+    meanMsOf(() => db.put(writtenKey, value)),
     taskMs > 0 && runTasks(taskMs, untilMs),
   ]);
-  return { getMeanMs, putMeanMs };
+  return { getMeanMs, writtenGetMeanMs, putMeanMs };
 }
 
 function callOf(db: Database, operation: Operation, latencies: Histogram, text: string): () => Promise<unknown> {

@@ -15,7 +15,7 @@ export interface Turn {
   readonly valueBytes?: number;
 }
 
-/** One reader and one writer that pause between calls, in a process that also runs other tasks. */
+/** Two readers and one writer that pause between calls, in a process that also runs other tasks. */
 export interface PacedTurn {
   readonly durationMs: number;
   /** Duration of each synchronous task, or 0 for an idle application. */
@@ -23,7 +23,10 @@ export interface PacedTurn {
 }
 
 export interface PacedResult {
+  /** Gets of a key that no process writes. */
   readonly getMeanMs: number;
+  /** Gets of the key that all processes write. */
+  readonly writtenGetMeanMs: number;
   readonly putMeanMs: number;
 }
 
