@@ -149,6 +149,11 @@ export class Store {
     return borrowRecord(this.#parts, key);
   }
 
+  /** Counts reads of single keys that a cache has served. */
+  countCached(readCount: number): void {
+    this.#parts.metrics.ranges.add(readCount);
+  }
+
   /** A view at the current revision that no compaction can overtake. The caller must release it. */
   pin(): PinnedRead {
     this.#checkOpen();

@@ -47,13 +47,15 @@ export interface InstrumentOptions {
   readonly onFatal?: (error: FatalError) => void;
 }
 
+type InstrumentedMethod = ServiceMethod & { readonly stats: Pick<MethodStats, 'countCached'> };
+
 /** Returns `methods` with their handlers wrapped in guards, keepers and metrics. */
-export function instrument(methods: readonly ServiceMethod[], options: InstrumentOptions): ServiceMethod[] {
+export function instrument(methods: readonly ServiceMethod[], options: InstrumentOptions): InstrumentedMethod[] {
   return methods.map((method) => {
     const stats = new MethodStats(method, options.meter, options.handlingClock);
     return method.kind === 'unary'
-      ? { ...method, handler: unary(method, stats, options) }
-      : streaming(method, stats, options);
+      ? { ...method, stats, handler: unary(method, stats, options) }
+      : { ...streaming(method, stats, options), stats };
   });
 }
 

@@ -61,6 +61,14 @@ export class MethodStats {
     return this.#clock === undefined ? 0 : this.#clock.nowMs();
   }
 
+  /** Counts unary calls that succeeded without reaching the handler. */
+  countCached(callCount: number): void {
+    this.#started.add(callCount);
+    this.received.add(callCount);
+    this.sent.add(callCount);
+    this.#handled[Status.OK]!.add(callCount);
+  }
+
   end(code: StatusCode, beganMs: number): void {
     this.#handled[code]?.add();
     if (this.#clock !== undefined) this.#seconds?.observe((this.#clock.nowMs() - beganMs) / 1000);

@@ -30,7 +30,9 @@ export {
 } from './config.ts';
 export type { Consensus } from './consensus/consensus.ts';
 export { Leadership } from './consensus/leadership.ts';
+export { ReadBursts } from './consensus/read-bursts.ts';
 export { caughtUp, type ReadIndex } from './consensus/read-index.ts';
+export { SharedIndexes } from './consensus/shared-indexes.ts';
 export { Member, type MemberParts } from './member.ts';
 export type { MembershipAutomation } from './membership/automation.ts';
 export { checkAutomaticChange } from './membership/cluster-rules.ts';
@@ -89,6 +91,7 @@ export type { Relay, RelayedCall } from './services/channel-calls.ts';
 export { Forwarder, rawMethod } from './services/forwarder.ts';
 export { type GuardedMethods, guardedMethods } from './services/guarded-methods.ts';
 export { MemberChannel } from './services/member-channel.ts';
+export { ReadCache } from './services/read-cache.ts';
 export { memberServices } from './services/services.ts';
 export { exportSteps } from './snapshots/backup-stream-rows.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';

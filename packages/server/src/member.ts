@@ -56,6 +56,7 @@ import { LockServer } from './services/lock-server.ts';
 import { MaintenanceServer } from './services/maintenance-server.ts';
 import { MemberChannel } from './services/member-channel.ts';
 import { PeerEvents } from './services/peer-events.ts';
+import { ReadCacheHost, type ReadCacheHostOptions } from './services/read-cache-host.ts';
 import { RecipeClient } from './services/recipe-client.ts';
 import { keyServices, type MemberServices } from './services/services.ts';
 import { markNewCluster, SessionServer } from './services/session-server.ts';
@@ -140,6 +141,7 @@ export class Member implements MemberServices {
   readonly #legacyHistory: LegacyHistoryWarning;
   #automation: MembershipAutomation | undefined;
   #promotion: SelfPromotion | undefined;
+  #cacheHost: ReadCacheHost | undefined;
   #failure: { readonly error: unknown } | undefined;
   #closing: Promise<void> | undefined;
 
@@ -384,7 +386,18 @@ export class Member implements MemberServices {
 
   /** Makes local reads wait for the next event loop iteration or Raft turn. */
   deferLocalReads(): void {
-    this.#layers.consensus.localReads.exhaustBurst();
+    this.#layers.consensus.localReads.bursts.exhaust();
+  }
+
+  /** Starts validating the read cache of the application that embeds this member. Call it once. */
+  hostReadCache(options: Pick<ReadCacheHostOptions, 'methods' | 'hasThread'>): ReadCacheHost {
+    this.#cacheHost = new ReadCacheHost({ ...this.#layers, kv: this.kv, ...options });
+    return this.#cacheHost;
+  }
+
+  /** Brings the metrics up to date with what another thread has counted. */
+  beforeScrape(): void {
+    this.#cacheHost?.countSharedHits();
   }
 
   /**

@@ -43,7 +43,7 @@ export const bugs: readonly PlantedBug[] = [
     ...common,
     id: 'read-lease-ignores-suspension',
     fault: 'A holder trusts its monotonic clock, which stops while its host is suspended.',
-    file: holder,
+    file: 'packages/server/src/consensus/read-lease.ts',
     from: 'return wallElapsedMs >= 0 && wallElapsedMs < leaseMs;',
     to: 'return true;',
   },
@@ -52,7 +52,7 @@ export const bugs: readonly PlantedBug[] = [
     id: 'read-lease-outlives-term',
     fault: 'A holder keeps its lease in a later term, whose leader no longer waits for it.',
     file: holder,
-    from: 'lease.term !== rawNode.term || ',
+    from: 'lease?.term === rawNode.term && ',
     to: '',
   },
   {

@@ -70,7 +70,8 @@ export interface InProcessChannel {
 /** @internal Learns the outcome of an attempt. */
 export interface AttemptListener {
   decode(response: Buffer): unknown;
-  succeeded(): void;
+  /** Called before the caller gets the response. */
+  succeeded(response: unknown): void;
   failed(failure: unknown): Promise<unknown>;
 }
 

@@ -49,6 +49,7 @@ interface Parts {
   readonly server: MemberServer | undefined;
   readonly broken: AbortSignal;
   readonly isStandalone: boolean;
+  readonly hasThread: boolean;
   /** Stops monitoring the event loop, if the member shares it with the application. */
   readonly unwatchLoop: (() => void) | undefined;
 }
@@ -117,12 +118,13 @@ export class EmbeddedHost implements MemberHost {
     const { platform, logs, stop, broken } = this.#context;
     const server = this.#server;
     const isStandalone = this.#options.cluster === undefined;
+    const hasThread = this.#options.thread === true;
     let started: EmbeddedMember | undefined;
     try {
       platform.onMemberStarted?.(member);
-      const unwatchLoop =
-        isStandalone || this.#options.thread === true ? undefined : platform.watchLoop?.(logs.notices);
-      started = new EmbeddedMember({ runtime: this.#portRuntime, member, server, broken, isStandalone, unwatchLoop });
+      const unwatchLoop = isStandalone || hasThread ? undefined : platform.watchLoop?.(logs.notices);
+      const runtime = this.#portRuntime;
+      started = new EmbeddedMember({ runtime, member, server, broken, isStandalone, hasThread, unwatchLoop });
       const known = published(member, this.#context);
       await unlessAborted(unlessAborted(server?.serve(member, known) ?? known, stop), broken);
       return started;
@@ -171,7 +173,8 @@ export class EmbeddedMember implements Replica {
     const usesRequestIds = !parts.isStandalone && member.config.exactlyOnce !== 'off';
     // A read that completes immediately would overtake the watch events on their way to the application.
     const onStreamMessage = (): void => member.deferLocalReads();
-    const channelOptions = { clock, logger, usesRequestIds, budget: member.budget, onStreamMessage };
+    const cacheHost = member.hostReadCache({ methods: this.#calls, hasThread: parts.hasThread });
+    const channelOptions = { clock, logger, usesRequestIds, budget: member.budget, onStreamMessage, cacheHost };
     this.channel = new MemberChannel(this.#calls.methods, channelOptions);
     if (broken.aborted) this.#fail();
     else broken.addEventListener('abort', this.#fail);

@@ -174,6 +174,7 @@ export class MemberServer {
     const routes = makeRoutes({
       ...{ health, metrics, meter, logger, applicationStallMs },
       pastRevisions: () => member.pastRevisions,
+      beforeScrape: () => member.beforeScrape(),
       gateway: hasClientGateway ? gateway.http : undefined,
       dashboard: dashboardAt && { at: dashboardAt, gateway: gateway.http },
     });

@@ -89,6 +89,11 @@ export class MemberMemory {
     return this.#sizes;
   }
 
+  /** The capacity of an embedding application's read cache. */
+  get readCacheBytes(): number {
+    return Math.floor(this.#limit.limitBytes / 64);
+  }
+
   /** Records that apply has staged `rowCount` rows, and is done with entries of `entryBytes`. */
   applied(entryBytes: number, rowCount: number): void {
     // A value exists as an entry and as a row. The keys of tombstones stay in use, so they are no garbage.

@@ -135,6 +135,7 @@ export class Consensus {
       maxRequestBytes: config.maxRequestBytes,
       memory,
       hooks: {
+        beforeSave: () => this.localReads.publish(),
         installSnapshot: (message) => this.#installSnapshot(message),
         sendSnapshot: (message) => void this.#sender.send(message),
         onSoftState: ({ leader }) => {

@@ -6,10 +6,13 @@
 import { type Clock, type Counter, type Key, type Meter, silentMeter } from '@quorate/base';
 import type { RangeRequest, TxnRequest } from '@quorate/proto';
 import { type RawNode, Role } from '@quorate/raft';
+import { IndexPublisher } from './index-publisher.ts';
 import { PendingWrites } from './pending-writes.ts';
+import { ReadBursts } from './read-bursts.ts';
 import type { ReadDone, ReadIndex } from './read-index.ts';
 import type { ReadLeaseHolder } from './read-lease-holder.ts';
 import type { ReadLeaseState } from './replicated-state-machine.ts';
+import type { SharedIndexes } from './shared-indexes.ts';
 
 export interface LocalReadsOptions {
   readonly clock: Clock;
@@ -23,31 +26,25 @@ export interface LocalReadsOptions {
   readonly reads: Pick<ReadIndex, 'confirm'>;
   readonly state: Pick<ReadLeaseState, 'appliedIndex' | 'leaseOf'>;
   /** Undefined unless this member has the `localReads` setting. */
-  readonly lease: Pick<ReadLeaseHolder, 'renew'> | undefined;
+  readonly lease: Pick<ReadLeaseHolder, 'renew' | 'latest'> | undefined;
 }
 
-/**
- * Limits of the local reads in one event loop iteration; further reads wait for the next. A local
- * read needs no I/O, so a loop of them would otherwise keep the member from acknowledging writes.
- * Shorter bursts split the writes between those reads into smaller batches, which costs CPU time.
- */
-const burstMs = 1;
-export const burstReadsMax = 256;
-
 export class LocalReads {
+  /** Its deferred reads were found safe, and wait for the next event loop iteration or Raft turn. */
+  readonly bursts: ReadBursts;
   readonly #options: LocalReadsOptions;
   readonly #pending: PendingWrites;
   readonly #local: Counter;
   readonly #fallbacks: Counter;
   #isStopped = false;
-  #burstStartMs = 0;
-  #burstReads = 0;
-  /** Reads that were found safe, and wait for the next event loop iteration or Raft turn. */
-  #deferred: ReadDone[] = [];
+  /** Undefined unless the member is embedded. */
+  #publisher: IndexPublisher | undefined;
 
   constructor(options: LocalReadsOptions) {
     this.#options = options;
     this.#pending = new PendingWrites(options);
+    // A turn that is already scheduled could otherwise apply a write that was started after the read.
+    this.bursts = new ReadBursts(options.clock, (release) => options.node.call(release));
     // The series show whether the `localReads` setting pays off, so other members have none.
     const meter = options.lease === undefined ? silentMeter : options.meter;
     const reads = {
@@ -68,22 +65,33 @@ export class LocalReads {
     const hasAllCommits = lease?.renew(nowMs) === true || rawNode.isOwnQuorum;
     if (hasAllCommits && !this.#isStopped && this.#isCurrent(valuesOnly)) {
       this.#local.add();
-      this.#run(done, nowMs);
+      this.#publisher?.refresh(nowMs);
+      if (this.bursts.admit(nowMs)) done(undefined);
+      else this.bursts.defer(done);
     } else {
       this.#fallbacks.add();
       reads.confirm(done);
     }
   }
 
-  /** Uses up the burst of this event loop iteration, so that its further reads are deferred. */
-  exhaustBurst(): void {
-    if (this.#burstReads === 0) this.#options.clock.soon(this.#endBurst);
-    this.#burstReads = burstReadsMax;
+  /** Keeps `indexes` current from now on, for the read cache of an application. */
+  share(indexes: SharedIndexes): void {
+    if (!this.#isStopped) this.#publisher = new IndexPublisher(indexes, this.#options);
   }
 
-  /** Makes all later reads fall back. */
+  /** Updates the shared indexes, if there are any. See {@link IndexPublisher.publish}. */
+  publish(): void {
+    this.#publisher?.publish();
+  }
+
+  countCached(readCount: number): void {
+    this.#local.add(readCount);
+  }
+
+  /** Makes all later reads fall back, including those of the read cache. */
   stop(): void {
     this.#isStopped = true;
+    this.#publisher?.stop();
   }
 
   /** Whether the applied state gives the same result as any entry that may be committed. */
@@ -97,33 +105,6 @@ export class LocalReads {
     const keys = valuesOnly && keysOf(valuesOnly);
     return keys !== undefined && !this.#pending.affect(keys, lastIndex);
   }
-
-  #run(done: ReadDone, nowMs: number): void {
-    if (this.#burstReads++ === 0) {
-      this.#burstStartMs = nowMs;
-      this.#options.clock.soon(this.#endBurst);
-    }
-    if (this.#burstReads <= burstReadsMax && nowMs - this.#burstStartMs < burstMs) done(undefined);
-    else this.#defer(done);
-  }
-
-  #defer(done: ReadDone): void {
-    // A turn that is already scheduled could otherwise apply a write that was started after the read.
-    if (this.#deferred.length === 0) this.#options.node.call(this.#runDeferred);
-    this.#deferred.push(done);
-  }
-
-  readonly #endBurst = (): void => {
-    this.#burstReads = 0;
-    this.#runDeferred();
-  };
-
-  readonly #runDeferred = (): void => {
-    if (this.#deferred.length === 0) return;
-    const deferred = this.#deferred;
-    this.#deferred = [];
-    for (const done of deferred) done(undefined);
-  };
 }
 
 /** Returns the keys of a request that only reads single keys at the current revision. */

@@ -62,6 +62,7 @@ function started({ wal, apply = () => true, hooks, ...parts }: NodeParts): RaftN
     historyReaders: { report: 0, reported: () => {} },
     historyGuard: { admits: () => true, annotate: () => {} },
     hooks: {
+      beforeSave: () => {},
       installSnapshot: () => Promise.resolve(),
       sendSnapshot: () => {},
       onSoftState: () => {},

@@ -79,8 +79,10 @@ export interface RevisionReports {
   reported(member: MemberId, revision: number): void;
 }
 
-/** Events that `Consensus` handles itself. None of them is on the path of a request. */
+/** Events that `Consensus` handles itself. */
 export interface RaftNodeHooks {
+  /** Called at the end of each turn, before its entries and its term are written, and so before they are acknowledged. */
+  beforeSave(): void;
   /** Durably installs a snapshot that raft accepted. Later appends wait for it. */
   installSnapshot(message: Message): Promise<void>;
   /** Sends a snapshot. `message` has only its metadata. */
@@ -280,6 +282,7 @@ export class RaftNode {
       if (this.#inbox.length > 0) this.#stepInbox();
       if (clock.nowMs() - startedMs > turnBudgetMs) break;
     }
+    this.#options.hooks.beforeSave();
     this.#inTurn = false;
     const hasReady = rawNode.hasReady();
     // Pause only while apply can progress. A pending snapshot stops it, and needs a log write.

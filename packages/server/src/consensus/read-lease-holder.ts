@@ -5,7 +5,13 @@
 import { type Clock, type MemberId, type Meter, type Random, randomId } from '@quorate/base';
 import { Message, MessageType } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
-import { decodeLeaseContext, encodeLeaseContext, type LeaseContext, leaseMs } from './read-lease.ts';
+import {
+  decodeLeaseContext,
+  encodeLeaseContext,
+  isLeaseValid,
+  type LeaseContext,
+  type LeaseStart,
+} from './read-lease.ts';
 import type { ReadLeaseState } from './replicated-state-machine.ts';
 
 export interface ReadLeaseHolderOptions {
@@ -34,6 +40,13 @@ export class ReadLeaseHolder {
     this.#processId = randomId(random);
     const held = { name: 'quorate_read_lease_held', help: 'Whether this member holds a read lease: 0 or 1.' };
     meter.observedGauge(held, () => Number(this.#holdsLease(clock.nowMs())));
+  }
+
+  /** The last lease of the current term, even if it has expired. */
+  get latest(): LeaseStart | undefined {
+    const { memberId, rawNode, state } = this.#options;
+    const lease = this.#lease;
+    return lease?.term === rawNode.term && state.hasLocalReads(memberId) ? lease : undefined;
   }
 
   /** Requests a lease if a renewal is due, and returns whether the current one is valid. */
@@ -72,11 +85,7 @@ export class ReadLeaseHolder {
   }
 
   #holdsLease(nowMs: number): boolean {
-    const { clock, rawNode } = this.#options;
-    const lease = this.#lease;
-    if (lease === undefined || lease.term !== rawNode.term || nowMs - lease.sentMs >= leaseMs) return false;
-    // The monotonic clock may have stopped while the host was suspended.
-    const wallElapsedMs = clock.wallMs() - lease.sentWallMs;
-    return wallElapsedMs >= 0 && wallElapsedMs < leaseMs;
+    const lease = this.latest;
+    return lease !== undefined && isLeaseValid(lease, nowMs, this.#options.clock);
   }
 }

@@ -221,7 +221,7 @@ export class DecodedCall extends UnaryCall {
   private deliver(response: unknown): void {
     if (!this.respond()) return;
     this.close();
-    this.listener.succeeded();
+    this.listener.succeeded(response);
     const isImmediate = this.resolve === undefined;
     this.settle(isImmediate && this.signal !== undefined ? unlessAbortedNext(response, this.signal) : response);
   }
@@ -338,7 +338,7 @@ export class StreamCall extends ChannelCall implements ServerStream<unknown> {
 }
 
 /** Keeps an immediate response from overtaking an abort right after the call. */
-async function unlessAbortedNext(response: unknown, signal: AbortSignal): Promise<unknown> {
+export async function unlessAbortedNext(response: unknown, signal: AbortSignal): Promise<unknown> {
   await undefined;
   signal.throwIfAborted();
   return response;

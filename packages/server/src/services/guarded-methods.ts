@@ -3,6 +3,7 @@
  */
 
 import { type Clock, silentMeter } from '@quorate/base';
+import { kvService } from '@quorate/proto';
 import { type InstrumentOptions, instrument, LeaderMonitor, learnerGuard, type ServiceMethod } from '@quorate/rpc';
 import { identifiedWrites, sessionMethods } from './identified-writes.ts';
 import type { MemberServices } from './services.ts';
@@ -17,6 +18,8 @@ export interface GuardedMember extends Pick<MemberServices, 'access' | 'sessions
 
 export interface GuardedMethods {
   readonly methods: readonly ServiceMethod[];
+  /** Adds the hits of a read cache to the gRPC metrics of Range. */
+  readonly countCached: (readCount: number) => void;
   /** Stops the leader monitor, which cancels require-leader streams when there is no leader. */
   readonly stop: () => void;
 }
@@ -45,7 +48,9 @@ export function guardedMethods(
   });
   // The gRPC metrics list only etcd's methods.
   const unmetered = { meter: silentMeter, onFatal, guards: [learner, monitor.guard], keepers: [] };
+  const range = guarded.find(({ path }) => path === kvService.methods.range.path);
   return {
+    countCached: (readCount) => range?.stats.countCached(readCount),
     methods: [...guarded, ...identifiedWrites(guarded), ...instrument(sessionMethods(member), unmetered)],
     stop: () => monitor.stop(),
   };

@@ -96,6 +96,12 @@ export class KvServer {
     else this.#linearizable(request, call, (error) => (error ? timed.fail(error) : this.#range(request, timed, call)));
   }
 
+  /** Adds the hits of a read cache to the metrics of {@link range}. */
+  countCached(readCount: number): void {
+    this.#times.countCached(readCount);
+    this.#options.localReads.countCached(readCount);
+  }
+
   /** Like {@link range}, but streams the response in chunks. */
   rangeStream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
     try {

@@ -16,6 +16,7 @@ import {
   RelayedCall,
   StreamCall,
 } from './channel-calls.ts';
+import type { ReadCacheHost } from './read-cache-host.ts';
 
 export interface MemberChannelOptions {
   readonly clock: Clock;
@@ -28,14 +29,17 @@ export interface MemberChannelOptions {
   readonly budget?: ByteBudget | undefined;
   /** Called when a stream has sent a message, which reaches its reader some microtasks later. */
   readonly onStreamMessage?: () => void;
+  /** The member's side of the application's read cache. Default: there is no cache. */
+  readonly cacheHost?: ReadCacheHost;
 }
 
 /** Runs the handlers of writes in order, once the byte budget admits their requests. */
 export class MemberChannel implements Channel, InProcessChannel {
-  readonly inProcess: InProcessChannel = this;
+  readonly cacheHost: ReadCacheHost | undefined;
   readonly carriesAnyPath: boolean;
   readonly #methods: ReadonlyMap<string, ServiceMethod>;
   readonly #calls: ChannelCalls;
+  readonly #cache: InProcessChannel | undefined;
   #isStopped = false;
 
   constructor(methods: readonly ServiceMethod[], options: MemberChannelOptions) {
@@ -44,6 +48,12 @@ export class MemberChannel implements Channel, InProcessChannel {
     this.#methods = new Map(methods.map((method) => [method.path, method]));
     const group = { clock, logger, budget, isEmbedded: true };
     this.#calls = new ChannelCalls(group, credentials, onStreamMessage);
+    this.cacheHost = options.cacheHost;
+    this.#cache = options.cacheHost?.cacheInThisThread(this);
+  }
+
+  get inProcess(): InProcessChannel {
+    return this.#isStopped ? this : (this.#cache ?? this);
   }
 
   get isConnected(): boolean {

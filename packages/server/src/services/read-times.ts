@@ -37,6 +37,15 @@ export class ReadTimes {
     return new TimedReply(reply, this, this.#readonlyTxn);
   }
 
+  /** Records range requests that took no time. */
+  countCached(readCount: number): void {
+    const reading = this.#readingOf(true);
+    for (let i = 0; i < readCount; i++) {
+      this.#range.observe(0, true);
+      reading.observe(0);
+    }
+  }
+
   get nowMs(): number {
     this.#nowMs ??= this.#clock.nowMs();
     this.#awaitEnd();

@@ -22,6 +22,8 @@ class ChannelCall {
 }
 
 export class CallRelay implements Relay {
+  /** See `ReadCacheMemory.messageCount`. */
+  readonly messageCount: Int32Array = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   readonly #replica: Replica;
   readonly #writer: FrameWriter;
   readonly #paths: string[] = [];
@@ -109,6 +111,7 @@ export class CallRelay implements Relay {
     const { signal } = call.cancellation;
     for await (const response of responses) {
       if (signal.aborted) return;
+      Atomics.add(this.messageCount, 0, 1);
       this.#writer.write(FrameKind.message, id, response);
       call.creditBytes -= windowBytesOf(response);
       while (call.creditBytes <= 0 && !signal.aborted) await call.changed.wait();

@@ -20,6 +20,18 @@ export interface ReplicaState {
   readonly carriesAnyPath: boolean;
   /** Whether a member in the thread serves the calls, which a replica without a seat passes on. */
   readonly hasMember: boolean;
+  /** Undefined without such a member. */
+  readonly readCache: ReadCacheMemory | undefined;
+}
+
+/** The shared memory of the application's read cache. */
+export interface ReadCacheMemory {
+  /** Changes with the member, because a cloned buffer does not show whether it is the same memory. */
+  readonly id: number;
+  /** The buffer of the member's `SharedIndexes`. */
+  readonly indexes: SharedArrayBuffer;
+  /** Its only element counts the `message` frames that the thread has written, and wraps around. */
+  readonly messageCount: Int32Array;
 }
 
 export type LogName = 'logger' | 'notices' | 'peers';

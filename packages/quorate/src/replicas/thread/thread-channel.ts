@@ -18,6 +18,7 @@ import { emptyBytes, orderedWritePaths, Status } from '@quorate/proto';
 import { type ErrorCopy, restoreError } from './error-copy.ts';
 import { FrameKind, type FrameReader, type FrameWriter } from './frames.ts';
 import { flagsOf, type Operation, type ReplicaState, streamWindowBytes, windowBytesOf } from './protocol.ts';
+import { ThreadReadCache } from './thread-read-cache.ts';
 
 /** The thread gets a copy of each request, so further writes wait here. One write may exceed it. */
 export const writeWindowBytes: number = 16 * 1024 * 1024;
@@ -56,8 +57,6 @@ interface Call {
 
 export class ThreadChannel implements Channel, InProcessChannel {
   readonly copiesRequests = true;
-  /** The last state that the thread has reported. */
-  state: ReplicaState | undefined;
   readonly #clock: Clock;
   readonly #writer: FrameWriter;
   readonly #paths = new Map<string, Path>();
@@ -65,6 +64,8 @@ export class ThreadChannel implements Channel, InProcessChannel {
   /** It needs no limit, because the callers hold the memory of these writes anyway. */
   readonly #waitingWrites = new Fifo<Call>();
   readonly #writeWindowBytes: number;
+  readonly #cache: ThreadReadCache;
+  #state: ReplicaState | undefined;
   #sentWriteBytes = 0;
   #lastId = 0;
   #isStopped = false;
@@ -73,6 +74,17 @@ export class ThreadChannel implements Channel, InProcessChannel {
     this.#clock = clock;
     this.#writer = writer;
     this.#writeWindowBytes = Math.min(writeWindowBytes, writeWindowShare * memoryLimitBytes);
+    this.#cache = new ThreadReadCache(clock, this);
+  }
+
+  /** The last state that the thread has reported. */
+  get state(): ReplicaState | undefined {
+    return this.#state;
+  }
+
+  set state(state: ReplicaState) {
+    this.#state = state;
+    if (!this.#isStopped) this.#cache.use(state.readCache);
   }
 
   get isConnected(): boolean {
@@ -84,7 +96,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
   }
 
   get inProcess(): InProcessChannel | undefined {
-    return this.state?.hasMember === true ? this : undefined;
+    return this.state?.hasMember === true ? (this.#cache.usable ?? this) : undefined;
   }
 
   async connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
@@ -119,6 +131,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
   /** Fails all current and future calls with UNAVAILABLE. */
   stop(): void {
     this.#isStopped = true;
+    this.#cache.use(undefined);
     for (const call of [...this.#calls.values()]) {
       this.#forget(call);
       call.receiver.fail(stoppedError(call.isSent));
@@ -128,6 +141,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
   /** Handles a frame of a call. */
   receive(frame: FrameReader): void {
     const { kind, id } = frame;
+    this.#cache.receiving(kind === FrameKind.message);
     if (kind === FrameKind.heldResponse) this.#writer.write(FrameKind.close, id);
     const call = this.#calls.get(id);
     if (call === undefined) return;
@@ -273,7 +287,7 @@ class DecodedResponse implements Receiver {
       this.fail(error);
       return;
     }
-    this.listener.succeeded();
+    this.listener.succeeded(response);
     this.resolve(response);
   }
 

@@ -1,0 +1,110 @@
+/**
+ * The member's side of the read cache. Invariant: while the published lease is valid, the shared
+ * indexes include the effects of every committed entry. See docs/internals/read-cache.md.
+ */
+import { type EntryEffects, effectsOf } from '@quorate/apply';
+import { type Clock, type Key, keyToBytes } from '@quorate/base';
+import type { RawNode } from '@quorate/raft';
+import { type LeaseStart, leaseMs } from './read-lease.ts';
+import type { ReadLeaseHolder } from './read-lease-holder.ts';
+import type { ReadLeaseState } from './replicated-state-machine.ts';
+import { keyHash, type SharedIndexes } from './shared-indexes.ts';
+
+export interface IndexPublisherOptions {
+  readonly clock: Clock;
+  readonly rawNode: Pick<RawNode, 'isOwnQuorum' | 'lastIndex' | 'hasPendingSnapshot' | 'entries'>;
+  readonly state: Pick<ReadLeaseState, 'appliedIndex'>;
+  /** Undefined unless this member has the `localReads` setting. */
+  readonly lease: Pick<ReadLeaseHolder, 'renew' | 'latest'> | undefined;
+}
+
+export class IndexPublisher implements EntryEffects {
+  readonly #options: IndexPublisherOptions;
+  readonly #indexes: SharedIndexes;
+  /** The entry whose effects are being published, and afterward the last one. */
+  #index = 0;
+  /** The time of the application's last read, on its clock. */
+  #readMs = 0;
+  /** A lower bound on how far the application's clock is ahead. Undefined until it has read. */
+  #offsetMs: number | undefined;
+  #publishedMs = Number.NEGATIVE_INFINITY;
+  #isStopped = false;
+
+  constructor(indexes: SharedIndexes, options: IndexPublisherOptions) {
+    this.#indexes = indexes;
+    this.#options = options;
+  }
+
+  /** Must be called at the end of each Raft turn, before the log is written. */
+  publish(): void {
+    const indexes = this.#indexes;
+    const { appliedIndex } = this.#options.state;
+    const nowMs = this.#options.clock.nowMs();
+    const lease = this.#renewLease(nowMs);
+    if (lease === undefined) {
+      indexes.clearLease();
+      // The unapplied entries may be replaced before there is a lease again.
+      this.#index = Math.min(this.#index, appliedIndex);
+      return;
+    }
+    this.#publishEffects(appliedIndex);
+    indexes.lease = lease;
+    indexes.appliedIndex = appliedIndex;
+    this.#publishedMs = nowMs;
+  }
+
+  /** Publishes for a miss if no Raft turn has recently, as before the first hit or with a long heartbeat interval. */
+  refresh(nowMs: number): void {
+    if (nowMs - this.#publishedMs >= leaseMs / 2 && this.#indexes.readMs !== this.#readMs) this.publish();
+  }
+
+  /** Ends the hits for good. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#indexes.clearLease();
+  }
+
+  changesKey(key: Key): void {
+    this.#indexes.invalidateKey(keyHash(keyToBytes(key), 0), this.#index);
+  }
+
+  deletesRange(): void {
+    this.#indexes.invalidateAll(this.#index);
+  }
+
+  revokesLease(): void {
+    this.#indexes.invalidateLeasedKeys(this.#index);
+  }
+
+  affectsAll(): void {
+    this.#indexes.invalidateAll(this.#index);
+  }
+
+  /** Returns the latest lease of this term on the application's clock, even if it has expired. */
+  #renewLease(nowMs: number): LeaseStart | undefined {
+    const { clock, rawNode, lease: holder } = this.#options;
+    if (this.#isStopped || rawNode.hasPendingSnapshot) return undefined;
+    const { readMs } = this.#indexes;
+    if (readMs !== this.#readMs) {
+      this.#readMs = readMs;
+      this.#offsetMs = readMs - nowMs;
+      holder?.renew(nowMs);
+    }
+    if (this.#offsetMs === undefined) return undefined;
+    const lease = rawNode.isOwnQuorum ? { sentMs: nowMs, sentWallMs: clock.wallMs() } : holder?.latest;
+    return lease && { sentMs: lease.sentMs + this.#offsetMs, sentWallMs: lease.sentWallMs };
+  }
+
+  #publishEffects(appliedIndex: number): void {
+    const { rawNode } = this.#options;
+    if (this.#index < appliedIndex) {
+      this.#index = appliedIndex;
+      this.affectsAll();
+    }
+    if (this.#index === rawNode.lastIndex) return;
+    for (const entry of rawNode.entries(this.#index + 1, rawNode.lastIndex + 1)) {
+      this.#index = entry.index;
+      effectsOf(entry, this);
+    }
+  }
+}
