@@ -18,6 +18,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['memory', { summary: 'memory, disk space and startup time with many keys, watches and leases' }],
   ['space', { summary: 'bytes per value in the store, by value size, compared with etcd' }],
   ['steady-memory', { summary: 'RSS under a light, steady load: embedded, with `thread`, and as kvd' }],
+  ['idle', { summary: 'wakeups and CPU time of an idle embedded member, with and without `thread`' }],
   ['startup', { summary: 'startup time without a saved index, with 1 and 10 million keys' }],
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
   ['queue-history', { summary: 'time to list a page of completed jobs as their number grows, compared with BullMQ' }],
