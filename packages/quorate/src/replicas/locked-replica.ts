@@ -55,7 +55,9 @@ export function hostReplica(platform: Platform, startup: ThreadStartup, port: Ap
       onRejected: context.onFatal,
     });
   };
-  return new ThreadHost({ clock: platform.clock, port, hasLogger, start, release: async () => opened?.release() });
+  const release = async (): Promise<void> => opened?.release();
+  const isStandalone = options.cluster === undefined;
+  return new ThreadHost({ clock: platform.clock, port, hasLogger, isStandalone, start, release });
 }
 
 function startInThisThread(
