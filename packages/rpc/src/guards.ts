@@ -87,9 +87,7 @@ export class LeaderMonitor implements StreamKeeper {
   readonly #options: LeaderMonitorOptions;
   readonly #ends = new Set<(error: KvError) => void>();
   #leaderless = 0;
-  /** Runs while there are streams to close, and until the next check after that. */
   #timer: Timer | undefined;
-  #isStopped = false;
 
   constructor(options: LeaderMonitorOptions) {
     this.#options = options;
@@ -106,30 +104,18 @@ export class LeaderMonitor implements StreamKeeper {
   keep(call: ServerCall, end: (error: KvError) => void): (() => void) | undefined {
     if (!wantsLeader(call)) return undefined;
     this.#ends.add(end);
-    if (this.#timer === undefined) this.#start();
     return () => void this.#ends.delete(end);
   }
 
-  stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-  }
-
-  /** Counts the checks that an outage has missed, so that a stream opened during it closes no later. */
-  #start(): void {
-    const { clock, electionMs, leaderlessSinceMs } = this.#options;
-    const sinceMs = leaderlessSinceMs();
-    this.#leaderless = sinceMs === undefined ? 0 : Math.ceil((clock.nowMs() - sinceMs) / electionMs);
-    this.#scheduleCheck();
-  }
-
-  #scheduleCheck(): void {
-    if (this.#isStopped) return;
+  start(): void {
     this.#timer = this.#options.clock.after(this.#options.electionMs, () => {
       this.#check();
-      if (this.#ends.size > 0) this.#scheduleCheck();
-      else this.#timer = undefined;
+      this.start();
     });
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
   }
 
   #check(): void {

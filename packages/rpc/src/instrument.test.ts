@@ -313,6 +313,7 @@ describe('guards', () => {
     let hasLeader = true;
     const leaderlessSinceMs = (): number | undefined => (hasLeader ? undefined : 0);
     const monitor = new LeaderMonitor({ clock, electionMs: 1_000, leaderlessSinceMs });
+    monitor.start();
     const letGo: string[] = [];
     const opened = new Deferred<void>();
     let streams = 0;
@@ -350,40 +351,6 @@ describe('guards', () => {
     expect(letGo).toEqual(['asks']);
     expect((await asksEnd).code).toBe(status.UNAVAILABLE);
     monitor.stop();
-  });
-
-  const leaderCall = { metadata: new Map([['hasleader', 'true']]) } as unknown as ServerCall;
-
-  test('the leader monitor has a timer only while a stream requires a leader', () => {
-    const clock = new ManualClock();
-    const monitor = new LeaderMonitor({ clock, electionMs: 1_000, leaderlessSinceMs: () => undefined });
-    const keep = (): (() => void) => monitor.keep(leaderCall, () => {})!;
-    const timersAfter = (act: () => unknown): number => {
-      act();
-      clock.advance(1_000);
-      return clock.timerCount;
-    };
-    expect(clock.timerCount).toBe(0);
-    const [first, second] = [keep(), keep()];
-    expect([first, second, keep, () => monitor.stop(), keep].map(timersAfter)).toEqual([1, 0, 1, 0, 0]);
-  });
-
-  test.each([
-    [0, 3_000],
-    [100, 2_100],
-    [1_999, 2_999],
-  ])('a stream that opens %i ms into an outage closes %i ms into it', (openedMs, closedMs) => {
-    const clock = new ManualClock();
-    const lostMs = clock.nowMs();
-    const monitor = new LeaderMonitor({ clock, electionMs: 1_000, leaderlessSinceMs: () => lostMs });
-    const closed: number[] = [];
-    clock.advance(openedMs);
-    const release = monitor.keep(leaderCall, () => {
-      closed.push(clock.nowMs() - lostMs);
-      release!();
-    });
-    clock.advance(10_000);
-    expect([closed, clock.timerCount]).toEqual([[closedMs], 0]);
   });
 });
 

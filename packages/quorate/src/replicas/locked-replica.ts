@@ -55,9 +55,7 @@ export function hostReplica(platform: Platform, startup: ThreadStartup, port: Ap
       onRejected: context.onFatal,
     });
   };
-  const release = async (): Promise<void> => opened?.release();
-  const isStandalone = options.cluster === undefined;
-  return new ThreadHost({ clock: platform.clock, port, hasLogger, isStandalone, start, release });
+  return new ThreadHost({ clock: platform.clock, port, hasLogger, start, release: async () => opened?.release() });
 }
 
 function startInThisThread(

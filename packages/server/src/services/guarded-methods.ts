@@ -36,6 +36,7 @@ export function guardedMethods(
   const { electionMs } = member.config;
   const leaderlessSinceMs = (): number | undefined => member.leadership.leaderlessSinceMs;
   const monitor = new LeaderMonitor({ clock, electionMs, leaderlessSinceMs });
+  monitor.start();
   const learner = learnerGuard(() => member.isLearner);
   // A rethrown error would crash an application that handles fatal errors itself.
   const onFatal = (error: unknown): void => member.fail(error);

@@ -30,8 +30,6 @@ export interface ThreadHostOptions {
   readonly port: ApplicationPort;
   /** Whether the application has a logger, and so wants more than warnings and errors. */
   readonly hasLogger: boolean;
-  /** Whether the replica has no peers, which could elect another leader. */
-  readonly isStandalone: boolean;
   readonly start: (context: HostContext) => Promise<Replica>;
   /** Called once the replica has closed or failed to start, unless there was a fatal error. */
   readonly release: () => Promise<void>;
@@ -133,12 +131,10 @@ export class ThreadHost {
   }
 
   #poll(): void {
-    const { clock, isStandalone } = this.#options;
-    const isSettled = isStandalone && this.#replica !== undefined;
-    this.#timer = clock.after(isSettled ? heartbeatMs : pollIntervalMs, () => this.#poll());
+    const { clock } = this.#options;
+    this.#timer = clock.after(pollIntervalMs, () => this.#poll());
     // A blocked application gets only the newest state, once it reads again.
-    if (this.#unreadSinceMs !== undefined) return;
-    this.#publish(isSettled || clock.nowMs() - (this.#published?.atMs ?? 0) >= heartbeatMs);
+    if (this.#unreadSinceMs === undefined) this.#publish(clock.nowMs() - (this.#published?.atMs ?? 0) >= heartbeatMs);
   }
 
   /** A caller that resumes after a response finds a state that is at least as new. */

@@ -43,7 +43,7 @@ class Queue {
 /** `startupMs` delays the thread's first batch. */
 async function connect(
   methods: readonly ServiceMethod[] = [],
-  { startupMs = 0, isInspected = false, isStandalone = false, memoryLimitBytes = Number.POSITIVE_INFINITY } = {},
+  { startupMs = 0, isInspected = false, memoryLimitBytes = Number.POSITIVE_INFINITY } = {},
 ) {
   const clock = new ManualClock();
   const { budget } = new MemberMemory(clock, { limitBytes: 64 * mib });
@@ -64,7 +64,6 @@ async function connect(
     clock,
     port: { post: toApplication.post, afterTurn: (fn) => clock.soon(fn) },
     hasLogger: true,
-    isStandalone,
     start: async (given) => {
       context = given;
       return served;
@@ -279,19 +278,6 @@ describe('a blocked application', () => {
     await run(100);
     expect([replica.status.leader, context.applicationStallMs()]).toEqual([20n, 0]);
   });
-});
-
-test('a standalone member checks its status only with each heartbeat, which detects a blocked application', async () => {
-  const { replica, context, run, toApplication, status } = await connect([], { isStandalone: true });
-  await run(100);
-  status.leader = 1n;
-  await run(499);
-  expect(replica.status.leader).toBe(0n);
-  await run(1);
-  expect(replica.status.leader).toBe(1n);
-  toApplication.isBlocked = true;
-  await run(2_000);
-  expect([toApplication.batches.length, context.applicationStallMs()]).toEqual([1, 1_500]);
 });
 
 describe('a silent thread', () => {
