@@ -1,26 +1,38 @@
 /**
  * Three applications with embedded members mostly read, in process and over gRPC, while they are
- * killed, paused and partitioned. Porcupine must accept their history, by default and with local
- * reads.
+ * killed, paused and partitioned. Porcupine must accept their history, by default, with local reads,
+ * and with threads whose applications serve most reads from their read caches.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { needs, scaled } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
-import { FaultyCluster, memberNames } from '../support/cluster/faulty-cluster.ts';
+import { type Fault, FaultyCluster, memberNames } from '../support/cluster/faulty-cluster.ts';
 import { freshRandom } from '../support/cluster/storm.ts';
 import { waitFor } from '../support/servers/kvd-process.ts';
 import { porcupineProgram, runPorcupine } from '../support/workloads/porcupine.ts';
 import { historyOf, readMostlyProgram as program } from '../support/workloads/read-mostly.ts';
 
-type Result = 'local' | 'fallback';
+const series = {
+  local: 'quorate_local_reads_total{result="local"}',
+  fallback: 'quorate_local_reads_total{result="fallback"}',
+  hits: 'quorate_read_cache_hits_total',
+} as const;
+type Result = keyof typeof series;
 
 const durationMs = 1_000 * scaled(120);
 const options = { ...needs(porcupineProgram), timeout: durationMs + 300_000 };
 const scrapeEveryMs = 200;
 
-test.for(['by default', 'with local reads'])('reads are linearizable under faults %s', options, async (mode) => {
-  const isLocal = mode === 'with local reads';
-  const cluster = await FaultyCluster.start(freshRandom(), { program, localReaders: isLocal ? memberNames : [] });
+const modes = ['by default', 'with local reads', 'with threads and cache hits'] as const;
+
+test.for(modes)('reads are linearizable under faults %s', options, async (mode) => {
+  const isLocal = mode !== 'by default';
+  const isCached = mode === 'with threads and cache hits';
+  const cluster = await FaultyCluster.start(freshRandom(), {
+    program,
+    programFlags: isCached ? ['--thread', '--cached'] : [],
+    localReaders: isLocal ? memberNames : [],
+  });
   onTestFinished(() => cluster.close());
   const endMs = performance.now() + durationMs;
   const isOver = (): boolean => performance.now() > endMs;
@@ -34,7 +46,8 @@ test.for(['by default', 'with local reads'])('reads are linearizable under fault
   const scraping = metrics.map(async (member) => {
     for (; isRunning; await sleep(scrapeEveryMs)) await member.scrape();
   });
-  const faults = await cluster.suffer(['kill', 'pause', 'suspend', 'cut'], isOver, ready).finally(() => {
+  const kinds: Fault[] = ['kill', 'pause', 'suspend', 'cut', ...(isCached ? (['block'] as const) : [])];
+  const faults = await cluster.suffer(kinds, isOver, ready).finally(() => {
     isRunning = false;
   });
   await Promise.all([cluster.kill(), ...scraping]);
@@ -43,20 +56,21 @@ test.for(['by default', 'with local reads'])('reads are linearizable under fault
   const reads = history.filter((line) => line.includes('"op":"get"')).length;
   const writes = history.length - reads;
   const total = (result: Result): number => metrics.reduce((sum, { totals }) => sum + totals[result], 0);
-  const [local, fallback] = [total('local'), total('fallback')];
-  console.log(JSON.stringify({ mode, faults, reads, writes, local, fallback }));
+  const [local, fallback, hits] = [total('local'), total('fallback'), total('hits')];
+  console.log(JSON.stringify({ mode, faults, reads, writes, local, fallback, hits }));
   expect(await runPorcupine(history.join('\n'))).toBe('ok');
   expect(Math.min(reads, writes)).toBeGreaterThan(0);
   if (isLocal) expect(local).toBeGreaterThan(fallback);
-  else expect(local).toBe(0);
+  else expect([local, hits]).toEqual([0, 0]);
+  if (isCached) expect(hits / reads).toBeGreaterThan(0.5);
 });
 
 /** Sums a member's counters over its restarts. A kill loses the reads since the last scrape. */
 class ReadMetrics {
-  readonly totals: Record<Result, number> = { local: 0, fallback: 0 };
+  readonly totals: Record<Result, number> = { local: 0, fallback: 0, hits: 0 };
   /** The last response, or an empty string if the member did not respond. */
   page = '';
-  readonly #last: Record<Result, number> = { local: 0, fallback: 0 };
+  readonly #last: Record<Result, number> = { local: 0, fallback: 0, hits: 0 };
   readonly #url: string;
 
   constructor(endpoint: string) {
@@ -68,11 +82,9 @@ class ReadMetrics {
       .then((response) => response.text())
       .catch(() => '');
     this.page = page;
-    for (const result of ['local', 'fallback'] as const) {
+    for (const result of Object.keys(series) as Result[]) {
       const last = this.#last[result];
-      const count = Number(
-        new RegExp(`^quorate_local_reads_total.result="${result}". (.+)`, 'm').exec(page)?.[1] ?? last,
-      );
+      const count = Number.parseFloat(page.split(`\n${series[result]} `)[1] ?? `${last}`);
       this.totals[result] += count >= last ? count - last : count;
       this.#last[result] = count;
     }
