@@ -14,6 +14,7 @@ import type { OpenOptions } from './options.ts';
 import type { Quorate } from './quorate.ts';
 import type { Platform } from './replicas/platform.ts';
 import { ThreadChannel } from './replicas/thread/thread-channel.ts';
+import { untilHit, withClientPort } from './testing/cache-hits.ts';
 import { sourcePlatform } from './testing/source-thread.ts';
 
 function newDirectory(): string {
@@ -22,7 +23,10 @@ function newDirectory(): string {
   return directory;
 }
 
-async function start(platform: Platform, options: Pick<OpenOptions, 'thread' | 'tuning'> = {}): Promise<Quorate> {
+async function start(
+  platform: Platform,
+  options: Pick<OpenOptions, 'thread' | 'tuning' | 'listenClientUrls'> = {},
+): Promise<Quorate> {
   const db = await openOn(platform, { dataDir: newDirectory(), logger: silentLogger, ...options });
   onTestFinished(() => db.close());
   return db;
@@ -37,6 +41,15 @@ async function startMeasured(
   const adaptMember: Platform['adaptMember'] = ({ config, runtime }) => ({ config, runtime: { ...runtime, memory } });
   return { db: await start({ ...nodePlatform, adaptMember }), memory };
 }
+
+test('the read cache takes 1/64 of the limit, and a record 1/64 of that', async () => {
+  const db = await start(nodePlatform, { ...withClientPort, tuning: { memoryBudgetBytes: 64 * 64 * 50_000 } });
+  const values = ['x'.repeat(49_900), 'x'.repeat(50_000)];
+  await db.text.putAll(values.map((value, i) => [`key ${i}`, value] as const));
+  await untilHit(db, () => db.text.get('key 0'));
+  // Only the first of the two gets is a hit.
+  expect(await untilHit(db, () => Promise.all([db.text.get('key 0'), db.text.get('key 1')]), 1)).toEqual(values);
+});
 
 test.for([false, true])('a long list is complete and in order, with thread: %s', async (thread) => {
   const platform = await sourcePlatform(newDirectory());

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { BroadcastChannel } from 'node:worker_threads';
 import { Server } from '@grpc/grpc-js';
 import { Deferred, FatalError, StorageError, silentLogger, silentMeter } from '@quorate/base';
@@ -12,12 +13,14 @@ import { borrowDataDir, nodeClock, referenceTo, SharedDataDir } from '@quorate/r
 import { StartError } from '@quorate/server';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { addServices } from './grpc.ts';
+import { StatusCode } from './index.ts';
 import { nodePlatform } from './node-platform.ts';
 import { prepareWorker } from './node-thread.ts';
 import { open, openOn } from './open.ts';
 import { cloneableOptions, type DurableOptions, type OpenOptions, parseOpenOptions } from './options.ts';
 import type { Quorate } from './quorate.ts';
 import { TestClock } from './test-clock.ts';
+import { untilHit, withClientPort } from './testing/cache-hits.ts';
 import { freeUrl } from './testing/handles.ts';
 import { sourcePlatform } from './testing/source-thread.ts';
 
@@ -152,6 +155,26 @@ describe('a member in a thread', () => {
     expect(() => addServices(new Server(), db)).toThrow(/cannot be combined with thread.*use listenClientUrls/);
   });
 
+  test('ends the hits of the read cache when it stalls', async () => {
+    const stall = 'Atomics.store(data, 0, 1); Atomics.wait(data, 0, 1);';
+    const { start } = await setUp(`new BroadcastChannel('stall').onmessage = ({ data }) => { ${stall} };`);
+    const db = await start(withClientPort);
+    await db.text.put('key', 'value');
+    await untilHit(db, () => db.text.get('key'));
+    const isStalled = new Int32Array(new SharedArrayBuffer(4));
+    const channel = new BroadcastChannel('stall');
+    onTestFinished(() => channel.close());
+    channel.postMessage(isStalled);
+    await vi.waitFor(() => expect(Atomics.load(isStalled, 0)).toBe(1), { ...eventually, interval: 1 });
+    // A lease lasts 400 ms, and a timer can fire slightly early.
+    await sleep(410);
+    const outcome = await failureOf(db.text.get('key', { timeoutMs: 10 }));
+    Atomics.store(isStalled, 0, 0);
+    Atomics.notify(isStalled, 0);
+    expect(outcome).toMatchObject({ status: StatusCode.DEADLINE_EXCEEDED });
+    expect(await untilHit(db, () => db.text.get('key'))).toBe('value');
+  });
+
   test('shares its directory with handles that have no thread, and takes over from them', async () => {
     const { dataDir, start } = await setUp();
     const first = await start({ shared: true, thread: false });
@@ -186,17 +209,26 @@ describe('a member in a thread', () => {
 });
 
 describe('a fatal error', () => {
-  async function expectFatal(prelude: string, strike: (db: Quorate, dataDir: string) => unknown): Promise<unknown> {
+  async function expectFatal(
+    prelude: string,
+    strike: (db: Quorate, dataDir: string) => unknown,
+    thread = true,
+  ): Promise<unknown> {
     const { dataDir, start } = await setUp(prelude);
     const fatal = new Deferred<unknown>();
-    const db = await start({ onFatal: fatal.resolve });
+    const db = await start({ ...withClientPort, thread, onFatal: fatal.resolve });
     const name = Buffer.from('lock');
     await db.rpc.lock.lock({ name });
     const waiting = failureOf(db.rpc.lock.lock({ name }));
     await vi.waitFor(async () => expect((await db.kv.get('lock/', { prefix: true })).count).toBe(2), eventually);
+    await untilHit(db, () => db.text.get('cached'));
+    // The reads keep the lease of the cache valid.
+    const reader = setInterval(() => void failureOf(db.text.get('cached')), 20);
     await strike(db, dataDir);
     const error = await fatal.promise;
-    expect([await waiting, await failureOf(db.kv.get('a'))]).toEqual([error, error]);
+    clearInterval(reader);
+    const calls = [failureOf(db.text.get('cached')), waiting, failureOf(db.kv.get('a'))];
+    expect(await Promise.all(calls)).toEqual([error, error, error]);
     await db.close();
     return error;
   }
@@ -218,8 +250,8 @@ describe('a fatal error', () => {
     expect(await isLocked(path)).toBe(true);
   });
 
-  test('of the disk reaches onFatal and all calls with its class', async () => {
-    const error = await expectFatal('', (_db, dataDir) => renameSync(dataDir, `${dataDir}.moved`));
+  test.each([true, false])('of the disk reaches onFatal and all calls with its class (thread: %s)', async (thread) => {
+    const error = await expectFatal('', (_db, dataDir) => renameSync(dataDir, `${dataDir}.moved`), thread);
     expect(error).toBeInstanceOf(StorageError);
     expect(error).toMatchObject({ subject: 'data-dir', name: 'DirectoryReplacedError' });
   });
