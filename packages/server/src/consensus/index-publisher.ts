@@ -39,8 +39,10 @@ export class IndexPublisher implements EntryEffects {
   publish(): void {
     const indexes = this.#indexes;
     const { appliedIndex } = this.#options.state;
+    // Loaded before the clock is read, or a stall in between would make the lease look newer.
+    const { readMs } = indexes;
     const nowMs = this.#options.clock.nowMs();
-    const lease = this.#renewLease(nowMs);
+    const lease = this.#renewLease(readMs, nowMs);
     if (lease === undefined) {
       indexes.clearLease();
       // The unapplied entries may be replaced before there is a lease again.
@@ -81,10 +83,9 @@ export class IndexPublisher implements EntryEffects {
   }
 
   /** Returns the latest lease of this term on the application's clock, even if it has expired. */
-  #renewLease(nowMs: number): LeaseStart | undefined {
+  #renewLease(readMs: number, nowMs: number): LeaseStart | undefined {
     const { clock, rawNode, lease: holder } = this.#options;
     if (this.#isStopped || rawNode.hasPendingSnapshot) return undefined;
-    const { readMs } = this.#indexes;
     if (readMs !== this.#readMs) {
       this.#readMs = readMs;
       this.#offsetMs = readMs - nowMs;
