@@ -1,20 +1,21 @@
 /** Repeated gets behave the same on every kind of handle, whether or not the read cache serves them. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { testScale } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { type Bytes, Client, ClosedError, compare, op } from '../index.ts';
 import { hitCountOf, hitsSeries, scrape, untilHit, withClientPort } from '../testing/cache-hits.ts';
-import { type Handle, handleKinds, type OpenHandle, openHandle } from '../testing/handles.ts';
+import { type Handle, type HandleKind, handleKinds, type OpenHandle, openHandle } from '../testing/handles.ts';
 
-const kinds = [...handleKinds, 'fleet replica with a seat', 'lease holder with a thread'] as const;
-type Kind = (typeof kinds)[number];
-
-const kindsWithoutCache: readonly Kind[] = ['shared non-owner', 'fleet replica without a seat', 'Client'];
+/** The smaller runs on other versions of Node.js cover only the cache with and without a thread. */
+const kinds: readonly HandleKind[] =
+  testScale < 1 ? ['plain', 'thread'] : [...handleKinds, 'fleet replica with a seat', 'lease holder with a thread'];
+const kindsWithoutCache: readonly HandleKind[] = ['shared non-owner', 'fleet replica without a seat', 'Client'];
 const eventually = { timeout: 30_000 };
 /** Allows leases of one second. */
 const tuning = { heartbeatMs: 60, electionMs: 600 };
 
-const handles = new Map<Kind, OpenHandle>();
+const handles = new Map<HandleKind, OpenHandle>();
 beforeAll(async () => {
   const options = { ...withClientPort, localReads: true };
   await Promise.all(kinds.map(async (kind) => handles.set(kind, await openHandle(kind, tuning, options))));
@@ -22,7 +23,7 @@ beforeAll(async () => {
 afterAll(() => Promise.all([...handles.values()].map((handle) => handle.dispose())));
 
 /** Returns the result of a repeated `read`, whose gets are hits if the handle has a cache. */
-async function repeated<T>(kind: Kind, read: () => Promise<T>, getCount = 1): Promise<T> {
+async function repeated<T>(kind: HandleKind, read: () => Promise<T>, getCount = 1): Promise<T> {
   if (!kindsWithoutCache.includes(kind)) return untilHit(handles.get(kind)!.member, read, getCount);
   await read();
   await read();
@@ -31,7 +32,7 @@ async function repeated<T>(kind: Kind, read: () => Promise<T>, getCount = 1): Pr
 
 // One test for all handles, so that their leases expire concurrently.
 test('no handle returns a key after its lease has expired', async () => {
-  const afterExpiry = async (kind: Kind): Promise<[Kind, unknown]> => {
+  const afterExpiry = async (kind: HandleKind): Promise<[HandleKind, unknown]> => {
     const { kv, text, lease } = handles.get(kind)!.db;
     // On a stalled host, the lease can expire before the first hit.
     await vi.waitFor(async () => {
