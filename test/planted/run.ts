@@ -2,7 +2,7 @@
  * Measures how many planted bugs the random simulator finds on fresh seeds, with a CPU time limit
  * for each. Exits with 1 if a seed fails for another reason.
  *
- *   npm run test:planted -- [ID...] [--set NAME] [--cpu-seconds 60] [--seed N] [--jobs N]
+ *   npm run test:planted -- [ID...] [--set NAME] [--cpu-seconds 60] [--seed N] [--jobs N] [--target WORKLOAD/KIND]...
  *
  * The independent set runs only when it is named, so that the simulator is not tuned to it.
  */
@@ -21,12 +21,14 @@ const { values, positionals: ids } = parseArgs({
     set: { type: 'string' },
     'cpu-seconds': { type: 'string', default: '60' },
     seed: { type: 'string', default: freshSeed() },
+    target: { type: 'string', multiple: true, default: [] },
     jobs: { type: 'string', default: String(availableParallelism()) },
   },
 });
 const cpuSecondsMax = positiveInteger('cpu-seconds', values['cpu-seconds']);
 const firstSeed = positiveInteger('seed', values.seed);
 const jobs = positiveInteger('jobs', values.jobs);
+const weights = Object.fromEntries(values.target.map((target) => [target, 1]));
 const root = process.cwd();
 const sets = await loadSets(root);
 const chosen = chooseBugs();
@@ -56,7 +58,7 @@ async function searchFor(bug: PlantedBug): Promise<string> {
   const withBug = await bundleWithBug(root, bug);
   if (withBug === undefined) return `MISSED ${bug.id}: the simulator does not load ${bug.file}`;
   const options = { withBug, withoutBug, firstSeed, cpuSecondsMax, localReads: bug.needsLocalReads, onUnexplained };
-  const { seed, target, cpuSeconds, failure } = await search(options);
+  const { seed, target, cpuSeconds, failure } = await search({ ...options, weights });
   const effort = `${cpuSeconds.toFixed(1)} s, ${seed - firstSeed + 1} seeds`;
   if (failure === undefined) return `MISSED ${bug.id} (${effort}): ${bug.fault}`;
   found.add(bug);

@@ -19,7 +19,7 @@ import {
 import { Startup } from '@quorate/formation';
 import { KeyValue, RangeResponse, ResponseHeader, services } from '@quorate/proto';
 import { Queue } from '@quorate/recipes/queue';
-import type { Member } from '@quorate/server';
+import { type Member, ReadCache } from '@quorate/server';
 import { appsOf, SimCluster, type SimMember } from '@quorate/sim';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
 import type { Quorate } from 'quorate/internal';
@@ -70,6 +70,13 @@ const workloadCases: Record<string, Case[]> = {
       /m1 read locally with outdated permissions/,
       afterRanges(({ state }) => vi.spyOn(state.auth, 'revision', 'get').mockReturnValueOnce(0)),
     ],
+    [
+      /m1 read locally without the attribute/,
+      afterRanges(({ state }) => vi.spyOn(state.members, 'hasLocalReads').mockReturnValueOnce(false)),
+      3,
+    ],
+    [/waiting for a local read on m1, and a cache hit/, () => vi.spyOn(ReadCache.prototype, 'store').mockReturnValue()],
+    [/stale read: m1 returned a corrupt value/, corruptCachedValues],
   ],
   membership: [
     [/waiting for a leader/, (cluster) => override(cluster, 'leader', () => undefined)],
@@ -293,6 +300,14 @@ function delayReads({ requests, scheduler }: SimCluster): void {
     if (method.path !== range.path && method.path !== txn.path) return stream(host, method, ...rest);
     return scheduler.after(1, () => stream(host, method, ...rest)).cancel;
   };
+}
+
+function corruptCachedValues(): void {
+  const { store } = ReadCache.prototype;
+  vi.spyOn(ReadCache.prototype, 'store').mockImplementation(function (this: ReadCache, ...args) {
+    args[3].kvs[0]?.value.fill(0);
+    store.apply(this, args);
+  });
 }
 
 /** Lets `change` modify each range response, including those that bypass `requests.send`. */

@@ -11,6 +11,8 @@ export interface Route {
   readonly scheduler: Scheduler;
   readonly isCut: () => boolean;
   readonly delayMs: () => number;
+  /** Whether promises settle between any two messages, as on a message port. */
+  readonly isPort?: boolean;
 }
 
 /** Interval between retransmissions over a cut link. */
@@ -59,6 +61,7 @@ export class Pipe {
     const nowMs = this.#route.scheduler.nowMs + 1e-6;
     while (Math.max(this.#queue.peek()?.arrivalMs ?? Number.POSITIVE_INFINITY, this.#heldUntilMs) <= nowMs) {
       this.#queue.shift()!.deliver();
+      if (this.#route.isPort === true) break;
     }
     this.#isScheduled = false;
     this.#schedule();

@@ -10,7 +10,7 @@ export function simThreads(
   application: SimProcess,
   thread: () => { readonly process: SimProcess; readonly platform: Platform },
 ): StartThread {
-  const route = { scheduler, isCut: () => false, delayMs: () => random.below(10) / 50 };
+  const route = { scheduler, isCut: () => false, delayMs: () => random.below(10) / 50, isPort: true };
   return (_storage, startup, listener) => {
     const { process: member, platform } = thread();
     const [toMember, toApplication] = [new Pipe(route, member), new Pipe(route, application)];

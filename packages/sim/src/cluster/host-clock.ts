@@ -12,6 +12,8 @@ const roundingMs = 1e-6;
 export class HostClock {
   /** Offset of the wall clock. Changing it does not affect monotonic time or timers. */
   wallOffsetMs = 0;
+  /** Called when a suspension ends, before the host's process runs. */
+  onResume: (() => void) | undefined;
   readonly #scheduler: Scheduler;
   #rate = 1;
   #hasDrifted = false;
@@ -24,8 +26,12 @@ export class HostClock {
     this.#scheduler = scheduler;
   }
 
+  get isSuspended(): boolean {
+    return this.#suspended.count > 0;
+  }
+
   get nowMs(): number {
-    if (this.#suspended.count > 0) return this.#since.localMs;
+    if (this.isSuspended) return this.#since.localMs;
     return this.#since.localMs + (this.#scheduler.nowMs - this.#since.virtualMs) * this.#rate;
   }
 
@@ -49,6 +55,7 @@ export class HostClock {
     if (--this.#suspended.count > 0) return;
     this.#since.virtualMs = this.#scheduler.nowMs;
     this.wallOffsetMs += this.#scheduler.nowMs - this.#suspended.sinceMs;
+    this.onResume?.();
   }
 
   /** Creates a process's clock. Its timers die with the process, and fire late during a pause. */

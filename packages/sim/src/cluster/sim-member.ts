@@ -215,6 +215,8 @@ export class SimMember {
     const memory = new MemberMemory(this.clock.forProcess(simProcess.guard), {
       limitBytes: 16 * config.logWindowBytesMax,
     });
+    // The read cache's usual share of a tiny limit would hold no record.
+    Object.defineProperty(memory, 'readCacheBytes', { value: 24 * config.logWindowBytesMax });
     this.#calls = new MemberCalls(memory.budget, this.#options.cluster?.output.logger ?? silentLogger);
     this.#options.cluster?.onBudget?.(memory.budget, simProcess);
     this.#program = this.#options.program?.({

@@ -66,7 +66,7 @@ function armCrashPoint(context: FaultContext): string {
   return `${members.map((member) => member.name).join(', ')} will crash at ${name}, hit ${nth} (${kind})`;
 }
 
-function restart({ victim, injector, forMs }: FaultContext): string | undefined {
+export function restart({ victim, injector, forMs }: FaultContext): string | undefined {
   if (victim.running === undefined) return undefined;
   victim.shutDown();
   injector.impose(victim, { isDown: true }, forMs);

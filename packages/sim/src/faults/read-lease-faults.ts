@@ -2,11 +2,13 @@
 import { chance, logUniform, pick } from '../cluster/random.ts';
 import { linksBetween } from '../cluster/sim-network.ts';
 import type { FaultContext, FaultType, Link } from './injector.ts';
+import { restart } from './process-faults.ts';
 
 /** Faults that keep a holder from learning of writes while it believes that its lease is valid. */
 export const holderFaults: readonly FaultType[] = [
   { name: 'suspension', weight: 1, inject: suspend },
   { name: 'cut-off-holder', weight: 1, inject: cutOff },
+  { name: 'stopped-holder', weight: 1, restarts: true, inject: restart },
   { name: 'delayed-holder', weight: 1, inject: delay },
   { name: 'unnoticed-transfer', weight: 1, inject: (context) => transfer(context, 0) },
   { name: 'cut-off-after-transfer', weight: 1, inject: (context) => transfer(context, 10 + context.random.below(40)) },

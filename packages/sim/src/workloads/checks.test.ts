@@ -153,6 +153,7 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['client-pubsub', 'lost events', ' missed m'],
   ['client-web-sessions', 'ignored conditions', 'is lost', 'was restored after its logout'],
   ['client-web-sessions', 'lost writes', 'still there'],
+  ['embedded hot-keys', 'stale reads', 'stale read'],
   ['shared-directory', 'lost writes', 'does not find', 'is lost'],
   ['shared-directory', 'false owners', 'without its lock', 'db.isOwner'],
 ];

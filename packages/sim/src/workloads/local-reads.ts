@@ -2,17 +2,18 @@
  * Reads on every member often enough to keep its read lease, while keys change in every way that a
  * log entry can change them. A read must reflect every revision that any member had applied before
  * it started. The moment after the first member applies a change is the most likely to expose a
- * stale read, so all members then read the changed key.
+ * stale read, so all members then read the changed key, and so do the read caches of their applications.
  */
 import { compare, op } from '@quorate/client';
-import { valuesOnlyHeader } from '@quorate/client/internal';
 import { type KeyValue, services, type TxnRequest } from '@quorate/proto';
-import { OwnMetadata } from '@quorate/server';
+import type { Member } from '@quorate/server';
 import { chance, logUniform, pick } from '../cluster/random.ts';
-import { rootMetadata } from '../cluster/requests.ts';
+import { probe, rootMetadata } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
+import type { MarkReached } from '../cluster/sometimes.ts';
 import { clockDriftMax } from '../faults/process-faults.ts';
 import { holderFaults, localReadsToggle } from '../faults/read-lease-faults.ts';
+import { ApplicationThread, valuesOnly } from './application-thread.ts';
 import { BaseWorkload } from './base-workload.ts';
 import type { WorkloadContext, WorkloadType } from './workload.ts';
 
@@ -20,11 +21,12 @@ const prefix = 'local/';
 /** No write conflicts with a read of this key, so it shows whether a member trusts its lease. */
 const unwrittenKey = 'local-unwritten';
 const endOfAll = Buffer.from('local0');
-const valuesOnly = new OwnMetadata({ [valuesOnlyHeader]: 'true' });
 const { range, put, deleteRange, txn } = services.kv.methods;
 const { leaseGrant, leaseRevoke } = services.lease.methods;
 /** Time after which a writer moves on. */
 const writeTimeoutMs = 300;
+/** A member has one read cache, although `--local-reads` adds readers to those of `sole-voter`. */
+const applications = new WeakMap<SimMember, { readonly member: Member; readonly thread: ApplicationThread }>();
 
 export const localReadWorkload: WorkloadType = {
   name: 'local-reads',
@@ -40,6 +42,9 @@ export class LocalReaders extends BaseWorkload {
   readonly #keys: readonly string[];
   /** Includes removed members, which serve reads until they exit. */
   readonly #hosts = new Set<SimMember>();
+  readonly #hitWhileStalled: MarkReached = this.sometimes('local reads: a get hits while its member is paused', 5);
+  /** The member whose `localReads` attribute was cleared. */
+  #unpublished: SimMember | undefined;
   #writeCount = 0;
 
   constructor(context: WorkloadContext) {
@@ -51,8 +56,17 @@ export class LocalReaders extends BaseWorkload {
     if (chance(random, 30)) Object.assign(pick(random, cluster.members).config, { localReads: false });
     cluster.truth.onRecorded((changes) => {
       const key = changes.find((change) => change.key.startsWith(prefix))?.key;
-      if (key !== undefined) scheduler.after(0, () => this.#readEverywhere(key));
+      if (key === undefined) return;
+      for (const host of this.#hosts) this.#getAll(host);
+      scheduler.after(0, () => this.#readEverywhere(key));
     });
+    const { onCrashPoint } = cluster;
+    cluster.onCrashPoint = (host, name) => {
+      onCrashPoint?.(host, name);
+      if (chance(random, 5)) this.#getAll(host);
+    };
+    if (chance(random, 30)) scheduler.after(random.below(context.faultsMs), () => this.#clearAttribute());
+    cluster.spawn(this.#repeat(logUniform(random, 40, 150), () => this.#fillCaches()));
     cluster.spawn(this.#repeat(logUniform(random, 60, 250), () => this.#readEverywhere(pick(random, this.#keys))));
     cluster.spawn(this.#repeat(logUniform(random, 100, 300), () => this.#disturbHolder()));
     const write = () => cluster.within(writeTimeoutMs, this.#write());
@@ -64,13 +78,14 @@ export class LocalReaders extends BaseWorkload {
     this.context.scheduler.after(1_000, () => this.stop());
   }
 
-  /** Requires that a sole voter and every member with the setting read locally again. */
+  /** Requires that a sole voter and every member with the setting read locally, and have cache hits again. */
   async probe(): Promise<void> {
     const { cluster } = this.context;
+    await this.#unpublished?.running?.published();
     let waiting = cluster.members.filter(({ running }, _, all) => all.length === 1 || running?.config.localReads);
     await cluster.waitFor(() => {
-      waiting = waiting.filter((host) => !this.readsLocally(host));
-      return waiting[0] && `a local read on ${waiting[0].name}`;
+      waiting = waiting.filter((host) => !this.readsLocally(host) || !this.#get(host, unwrittenKey, true));
+      return waiting[0] && `a local read on ${waiting[0].name}, and a cache hit`;
     });
   }
 
@@ -96,8 +111,11 @@ export class LocalReaders extends BaseWorkload {
     if (holders.length <= cluster.members.length / 2 || !injector.isInjecting) return;
     // A fast leader and slow holders are the worst case for a lease.
     for (const host of holders) host.clock.setRate(1 + (host === cluster.leader() ? 1 : -1) * cluster.clockDrift);
-    const aim = chance(random, 50) ? 'follower' : undefined;
+    const aim = pick(random, ['follower', 'follower', 'leader'] as const);
+    const leader = cluster.leader();
     injector.inject({ type: pick(random, holderFaults), seed: random.below(2 ** 32), aim }, holders);
+    // A leader that is cut off then has a longer log than its successor.
+    if (leader !== undefined && aim === 'leader') scheduler.after(50, () => this.#flood(leader));
     // The next fault waits for this lease to expire, because two at a time would cost the quorum.
     for (const delayMs of [logUniform(random, 20, 150), random.below(200), 400 + random.below(300)]) {
       await scheduler.sleep(delayMs);
@@ -105,8 +123,58 @@ export class LocalReaders extends BaseWorkload {
     }
   }
 
-  #readEverywhere(key: string): void {
+  #flood(host: SimMember): void {
+    const { cluster, random } = this.context;
+    for (let count = logUniform(random, 20, 200); count > 0 && !this.isStopped; count--)
+      void cluster.requests.send(host, deleteRange, probe);
+  }
+
+  /** A proposal of an earlier process without the setting can do this, if it arrives late. */
+  #clearAttribute(): void {
+    const host = this.randomMember();
+    const member = host.serving;
+    if (member?.config.localReads !== true) return;
+    this.context.trace.addFault(`${host.name} loses its localReads attribute`);
+    this.#unpublished = host;
+    Object.assign(member.config, { localReads: false });
+    member.published().catch(() => {});
+    Object.assign(member.config, { localReads: true });
+  }
+
+  #fillCaches(): void {
     for (const host of this.context.cluster.members) this.#hosts.add(host);
+    for (const host of this.#hosts) this.#getAll(host, true);
+  }
+
+  #getAll(host: SimMember, fills = false): void {
+    if (!this.isStopped) for (const key of [...this.#keys, unwrittenKey]) this.#get(host, key, fills);
+  }
+
+  /** Looks a key up in the read cache, and checks a hit. Only a get that `fills` the cache calls the member. */
+  #get(host: SimMember, name: string, fills: boolean): boolean {
+    const { cluster, random, tally } = this.context;
+    const member = host.running;
+    if (fills && member !== undefined && member !== applications.get(host)?.member) {
+      applications.set(host, { member, thread: new ApplicationThread(cluster, random, host, member) });
+      host.clock.onResume = () => this.#getAll(host);
+    }
+    const floor = cluster.truth.lastRevision;
+    const hit = applications.get(host)?.thread.get(name, fills);
+    if (hit === undefined) return false;
+    cluster.spawn(hit.then((kv) => this.#checkHit(host, floor, name, kv)));
+    this.#checkLocalReader(host);
+    this.#hitWhileStalled(host.process!.isPaused);
+    tally('cache hits');
+    return true;
+  }
+
+  #checkHit(host: SimMember, floor: number, name: string, kv: KeyValue | undefined): void {
+    if (kv !== undefined && !kv.value.equals(Buffer.alloc(kv.value.length, kv.modRevision)))
+      this.#fail(host, `a corrupt value of ${name}`, floor);
+    this.#check(host, floor, [name], [kv]);
+  }
+
+  #readEverywhere(key: string): void {
     for (const host of this.#hosts)
       if (host.running !== undefined && !this.#read(host, key)) this.#read(host, unwrittenKey);
   }
@@ -149,15 +217,20 @@ export class LocalReaders extends BaseWorkload {
     return isLocal;
   }
 
-  /** Requires a local reader to have the leader's applied entries in its log, and its users and roles. */
+  /** Requires a local reader to have the leader's applied entries in its log, its users and roles, and the attribute. */
   #checkLocalReader(host: SimMember): void {
     const { cluster, scheduler } = this.context;
-    const [reader, leader] = [host, cluster.leader()].map((one) => (one?.volume.defect ? undefined : one?.serving));
+    const [reader, leader] = [host, cluster.leader()].map((one) =>
+      one?.volume.defect || !one?.running?.isServing ? undefined : one.running,
+    );
     if (reader === undefined || reader.identity.clusterId !== leader?.identity.clusterId) return;
     if (reader.raftStatus.lastIndex < leader.appliedIndex)
       scheduler.report(`${host.name} read locally without the committed entry ${leader.appliedIndex}`);
     if (reader.state.auth.revision < leader.state.auth.revision)
       scheduler.report(`${host.name} read locally with outdated permissions`);
+    const { members } = reader.state;
+    if (!members.hasLocalReads(host.id!) && members.list().some(({ id, isLearner }) => !isLearner && id !== host.id))
+      scheduler.report(`${host.name} read locally without the attribute that makes leaders wait for it`);
   }
 
   /** Requires that the keys had the state `found` at one revision during the read. */

@@ -7,6 +7,7 @@ import { clientWorkload, ownCluster, remoteOnly } from './client/client-workload
 import { Elections } from './client/elections.ts';
 import { ExactlyOnce } from './client/exactly-once.ts';
 import { FullStore } from './client/full-store.ts';
+import { HotKeys, hotKeyTraits } from './client/hot-keys.ts';
 import { Operators } from './client/job-admin.ts';
 import { LockServices } from './client/lock-services.ts';
 import { Locks } from './client/locks.ts';
@@ -86,4 +87,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   clientWorkload('client-dispatch', Dispatch, { remoteScale: 2 }),
   clientWorkload('client-pubsub', PubSub),
   soleVoterWorkload,
+  clientWorkload('hot-keys', HotKeys, hotKeyTraits),
 ];

@@ -327,7 +327,7 @@ export abstract class ClientWorkload implements Workload {
   }
 
   /** Runs `task` in the background. A rejection fails the simulation, unless the process or its handle is gone. */
-  protected runIn(actor: Actor, task: () => Promise<unknown>): void {
+  protected runIn(actor: Handle, task: () => Promise<unknown>): void {
     task().catch((error: unknown) => {
       const isClosed = error instanceof ClosedError && actor.isClosing();
       if (actor.process.alive && !isClosed) this.context.scheduler.fail(error);

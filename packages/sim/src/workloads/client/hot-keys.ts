@@ -1,0 +1,122 @@
+/**
+ * Gets of a few keys through every handle that runs a member, often enough for its read cache, while
+ * other handles change them. A get reflects every revision that was applied before it started.
+ */
+import type { Member } from '@quorate/server';
+import { chance, logUniform, pick } from '../../cluster/random.ts';
+import { EmbeddedTopology } from '../topology/embedded-topology.ts';
+import { type EmbeddedHandle, threadPercents } from '../topology/hosted-app.ts';
+import type { WorkloadType } from '../workload.ts';
+import { type Actor, ClientWorkload } from './client-workload.ts';
+
+const keys = ['a', 'b', 'c'];
+
+export const hotKeyTraits: Partial<WorkloadType> = {
+  // Clock faults spare the application's thread, whose wall clock would then rule out every hit.
+  excludes: ['remote', 'clock-drift', 'clock-jump'],
+  settings: () => ({ localReads: true }),
+};
+
+interface Reader {
+  /** The keys whose get is in flight. */
+  readonly reading: Set<string>;
+  /** The last revision that its watch has delivered, and the member that ran then. */
+  watched?: { readonly revision: number; readonly member: Member | undefined };
+}
+
+export class HotKeys extends ClientWorkload {
+  readonly #readers = new WeakMap<EmbeddedHandle, Reader>();
+  /** The handles on which a get has resolved without any event. With `thread`, that was a hit. */
+  readonly #immediate = new Set<EmbeddedHandle>();
+  readonly #hit = this.sometimes('a get is served without crossing threads', 15);
+
+  start(): void {
+    const { cluster, scheduler } = this.context;
+    if (chance(this.random, 60)) threadPercents.set(cluster, 100);
+    const restMsMax = logUniform(this.random, 300, 2_000);
+    this.spawn('writer', 2, (actor) => this.repeat(actor, 'a change', () => this.#write(actor), restMsMax));
+    // A stale hit is most likely right after the first member has applied a change.
+    this.history.onRevision(() => scheduler.after(0, () => this.#readEverywhere()));
+    const intervalMs = logUniform(this.random, 100, 300);
+    const poll = (): void => {
+      this.#readEverywhere();
+      if (this.phase !== 'stopped') scheduler.after(intervalMs, poll);
+    };
+    poll();
+  }
+
+  /** Requires that gets are immediate again on every member, including one that has replaced another. */
+  override async probe(): Promise<void> {
+    this.#immediate.clear();
+    await this.context.cluster.waitFor(() => {
+      this.#readEverywhere();
+      const slow = this.#handles.find((handle) => memberOf(handle) !== undefined && !this.#immediate.has(handle));
+      return slow && `an immediate get through ${slow.id}`;
+    });
+  }
+
+  /** The handles that run a member or may get one. */
+  get #handles(): EmbeddedHandle[] {
+    const apps = this.topology instanceof EmbeddedTopology ? this.topology.apps : [];
+    return apps.flatMap(({ handle, holdsLock }) => (holdsLock && handle) || []);
+  }
+
+  async #write(actor: Actor): Promise<void> {
+    const [{ text }, key] = [actor.space, pick(this.random, keys)];
+    if (chance(this.random, 20)) await text.delete(key);
+    else await text.put(key, this.newId(actor), chance(this.random, 20) ? { ttl: 1 } : {});
+  }
+
+  #readEverywhere(): void {
+    for (const handle of this.#handles.filter(({ process }) => !process.isPaused)) {
+      handle.process.guard(() => {
+        const reader = this.#readers.get(handle) ?? this.#addReader(handle);
+        for (const key of keys) if (!reader.reading.has(key)) this.runIn(handle, () => this.#read(handle, reader, key));
+      })();
+    }
+  }
+
+  #addReader(handle: EmbeddedHandle): Reader {
+    const reader: Reader = { reading: new Set() };
+    this.#readers.set(handle, reader);
+    const watch = async (): Promise<void> => {
+      for await (const { revision } of handle.db.text.watch(this.history.prefix))
+        reader.watched = { revision, member: memberOf(handle) };
+    };
+    // A member sends each event immediately, unless a fault, a small window or its budget holds it back.
+    if (this.calm !== undefined && this.context.cluster.onBudget === undefined)
+      this.runIn(handle, () => this.attempt(watch()));
+    return reader;
+  }
+
+  async #read(handle: EmbeddedHandle, reader: Reader, key: string): Promise<void> {
+    const { cluster, scheduler, tally } = this.context;
+    const [floor, eventCount, member] = [cluster.truth.lastRevision, scheduler.eventCount, memberOf(handle)];
+    const isWatching = this.calm?.isUndisturbedSince(this.nowMs) === true && reader.watched?.member === member;
+    const applied = (isWatching && member?.state.store.currentRevision) || 0;
+    const sent = this.history.changes.findLast(({ revision }) => revision <= applied)?.revision ?? 0;
+    reader.reading.add(key);
+    try {
+      const value = await handle.db.text.get(this.history.prefix + key);
+      const isCurrent = this.history.valuesSince(key, floor).includes(value);
+      this.expect(
+        isCurrent,
+        () => `stale read: ${handle.id} got ${key} = ${value} after revision ${floor} was applied`,
+      );
+      const isInOrder = (reader.watched?.revision ?? 0) >= sent;
+      this.expect(isInOrder, () => `a get of ${handle.id} overtook the watch event of revision ${sent}`);
+      if (scheduler.eventCount !== eventCount) return;
+      this.#immediate.add(handle);
+      this.#hit(handle.app.hasThread);
+      tally('immediate gets');
+    } catch (error) {
+      this.tolerate(error);
+    } finally {
+      reader.reading.delete(key);
+    }
+  }
+}
+
+function memberOf({ app }: EmbeddedHandle): Member | undefined {
+  return app.host.directory.sim.running;
+}
