@@ -1,5 +1,5 @@
 import { noCrashPoints } from '@quorate/base';
-import { type Entry, type HardState, Message, MessageType } from '@quorate/proto';
+import { type Entry, type HardState, Message, MessageType, Snapshot, SnapshotMetadata } from '@quorate/proto';
 import { MemoryStorage } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import { expect, test } from 'vitest';
@@ -24,7 +24,7 @@ function groupCommit() {
     storage,
     wal: wal as unknown as Wal,
     crash: noCrashPoints,
-    installSnapshot: () => Promise.resolve(),
+    installSnapshot: async ({ snapshot }) => void storage.applySnapshot(snapshot!),
     deliver: (responses) => events.push(...responses.map(({ index }) => `respond ${index}`)),
     saved: () => {},
     onFatal: (error) => {
@@ -106,4 +106,11 @@ test('stop() rejects if the sync in flight fails', async () => {
   groups.take(append(1, { term: 1, entries: entries(1) }));
   groups.save();
   await expect(groups.stop()).rejects.toBe(error);
+});
+
+test('keeps no entries that a later snapshot in their group has replaced', async () => {
+  const { storage, turns } = groupCommit();
+  const snapshot = Snapshot.create({ metadata: SnapshotMetadata.create({ index: 2, term: 2 }) });
+  await turns(1, append(1, { term: 1, entries: entries(1, 2, 3, 4) }), append(2, { term: 2, commit: 2, snapshot }));
+  expect([storage.firstIndex(), storage.lastIndex()]).toEqual([3, 2]);
 });

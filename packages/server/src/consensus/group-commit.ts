@@ -142,8 +142,10 @@ export class GroupCommit {
     const { storage, crash, deliver, saved, onFatal } = this.#options;
     try {
       if (unsynced !== undefined) storage.setHardState(unsynced);
-      for (const { message, hardState } of group) {
-        if (message.entries.length > 0) storage.append(message.entries);
+      // A snapshot has already replaced the log in storage, including the group's earlier entries.
+      const snapshotAt = group.findLastIndex(({ message }) => message.snapshot !== undefined);
+      for (const [i, { message, hardState }] of group.entries()) {
+        if (i >= snapshotAt && message.entries.length > 0) storage.append(message.entries);
         if (hardState !== undefined) storage.setHardState(hardState);
       }
       this.#saveLargeGroup();
