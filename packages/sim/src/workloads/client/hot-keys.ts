@@ -68,7 +68,7 @@ export class HotKeys extends ClientWorkload {
   }
 
   #readEverywhere(): void {
-    for (const handle of this.#handles.filter(({ process }) => !process.isPaused)) {
+    for (const handle of this.#handles.filter((one) => !one.process.isPaused)) {
       handle.process.guard(() => {
         const reader = this.#readers.get(handle) ?? this.#addReader(handle);
         for (const key of keys) if (!reader.reading.has(key)) this.runIn(handle, () => this.#read(handle, reader, key));
