@@ -7,7 +7,8 @@ import { leadershipOfFirst } from '../testing/leadership.ts';
 import { LeadershipTransfer } from './leadership-transfer.ts';
 
 /** Member 1 in a cluster of voters 1, 2 and 3 and learner 4. All are connected, 3 the longest. */
-function setUp({ voters = [1n, 2n, 3n], second = {} }: { voters?: MemberId[]; second?: Partial<ProgressView> } = {}) {
+function setUp(options: { voters?: MemberId[]; second?: Partial<ProgressView>; third?: Partial<ProgressView> } = {}) {
+  const { voters = [1n, 2n, 3n], second, third } = options;
   const clock = new ManualClock();
   clock.advance(10_000);
   const connected = new Map<MemberId, number>([
@@ -30,7 +31,7 @@ function setUp({ voters = [1n, 2n, 3n], second = {} }: { voters?: MemberId[]; se
     peers: { connectedSinceMs },
     rawNode: {
       confState: () => ConfState.create({ voters: [...voters] }),
-      progress: (id) => ({ ...replicating, match: matches.get(id), ...(id === 2n ? second : {}) }) as ProgressView,
+      progress: (id) => ({ ...replicating, match: matches.get(id), ...(id === 2n ? second : third) }) as ProgressView,
       propose: () => Boolean(done.push('append')),
       transferLeader: (to) => Boolean(done.push(`transfer to ${to}`)),
       stepDown: () => done.push('step down'),
@@ -131,6 +132,7 @@ describe('a leader with a stalled disk', () => {
     untilMs?: number;
     voters?: MemberId[];
     second?: Partial<ProgressView>;
+    third?: Partial<ProgressView>;
   }) {
     const { forMs, writes, fromMs = 0, untilMs = forMs } = options;
     const all = setUp(options);
@@ -170,6 +172,14 @@ describe('a leader with a stalled disk', () => {
     }
     expect(hanging({ forMs: 30_000, writes: [3n] }).did()).toEqual([]);
     expect(hanging({ forMs: 30_000, writes: [2n], voters: [1n, 2n] }).did()).toEqual([]);
+  });
+
+  test('gives up leadership after a long stall if it can probe no voter', () => {
+    const unprobed = { second: { state: ProgressState.snapshot }, third: { recentActive: false } };
+    expect(hanging({ forMs: 10_000, writes: [], ...unprobed }).did()).toEqual([]);
+    const { clock, did } = hanging({ forMs: 10_500, writes: [], ...unprobed });
+    clock.advance(1_000);
+    expect(did()).toEqual(['transfer to 3', 'step down']);
   });
 
   test('a leader with a stalled disk keeps leading if no quorum is writing or it is the only voter', () => {

@@ -5,7 +5,8 @@
  * On shared storage, all members' disks may stall together. A new leader would then do no better,
  * and each change would cost an election. A leader with a stalled disk therefore probes the other
  * disks with an empty entry on every tick, and transfers only if a quorum is writing without it.
- * After a long stall, voters that it cannot probe count too, because the transferee may reach them.
+ * After a long stall, voters that it cannot probe count too, because they may reach each other.
+ * A transfer to one of those may fail, and the leader then steps down.
  * Those that are known to be stalled never count: the transfer would leave the cluster without a
  * leader, which still serves reads and renews leases.
  */
@@ -107,12 +108,12 @@ export class LeadershipTransfer {
     for (const id of writing) wroteAtMs.set(id, forMs);
     const mayBeWriting = (id: MemberId): boolean =>
       id !== memberId && (!this.#isReplicating(id) || forMs - (wroteAtMs.get(id) ?? 0) <= electionMs);
-    const isLong = forMs > longStallTimeouts * electionMs && writing.length > 0;
-    const isQuorumWriting = (isLong ? all.filter(mayBeWriting) : writing).length > all.length / 2;
+    const able = forMs > longStallTimeouts * electionMs ? all.filter(mayBeWriting) : writing;
+    const isQuorumWriting = able.length > all.length / 2;
     const isLate = forMs > electionMs && before?.isTransferring !== true;
     // Require two ticks in a row: if all disks resume together, ours finishes by the next tick.
     const isBehind = isQuorumWriting && before?.isQuorumWriting === true;
-    const transferee = isLate && isBehind ? this.#pickTransferee(writing) : undefined;
+    const transferee = isLate && isBehind ? this.#pickTransferee(writing.length > 0 ? writing : able) : undefined;
     const isTransferring = transferee !== undefined || before?.isTransferring === true;
     this.#stall = { forMs, matches, wroteAtMs, isQuorumWriting, isTransferring };
     if (transferee === undefined) node.call(() => rawNode.propose(Buffer.alloc(0)));
