@@ -1,5 +1,7 @@
 /** Faults that target read leases. */
+import { services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
+import { probe } from '../cluster/requests.ts';
 import { linksBetween } from '../cluster/sim-network.ts';
 import type { FaultContext, FaultType, Link } from './injector.ts';
 import { restart } from './process-faults.ts';
@@ -9,6 +11,7 @@ export const holderFaults: readonly FaultType[] = [
   { name: 'suspension', weight: 1, inject: suspend },
   { name: 'cut-off-holder', weight: 1, inject: cutOff },
   { name: 'stopped-holder', weight: 1, restarts: true, inject: restart },
+  { name: 'cut-off-busy-leader', weight: 1, inject: cutOffBusyLeader },
   { name: 'delayed-holder', weight: 1, inject: delay },
   { name: 'unnoticed-transfer', weight: 1, inject: (context) => transfer(context, 0) },
   { name: 'cut-off-after-transfer', weight: 1, inject: (context) => transfer(context, 10 + context.random.below(40)) },
@@ -57,6 +60,17 @@ function cutOff(context: FaultContext, isTwoWay = chance(context.random, 70)): s
   const links = isTwoWay ? linksBetween([victim], cluster.members) : inboundLinks(context);
   injector.disturb(links, { isCut: true }, forMs);
   return `messages ${isTwoWay ? 'from and ' : ''}to ${victim.name} are lost for ${forMs} ms`;
+}
+
+/** Cuts off the leader for an election, during which its uncommitted tail outgrows the log of its successor. */
+function cutOffBusyLeader(context: FaultContext): string | undefined {
+  const { cluster, random } = context;
+  const victim = cluster.leader();
+  if (victim === undefined) return undefined;
+  const text = cutOff({ ...context, victim, forMs: 2 * cluster.config.electionMs + random.below(500) }, true);
+  const writeCount = logUniform(random, 80, 300);
+  for (let i = 0; i < writeCount; i++) void cluster.requests.send(victim, services.kv.methods.deleteRange, probe);
+  return `${text}, while it receives ${writeCount} writes`;
 }
 
 function inboundLinks({ cluster, victim }: FaultContext): Link[] {

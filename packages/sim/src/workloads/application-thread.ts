@@ -8,6 +8,7 @@ import { type KeyValue, type RangeResponse, services } from '@quorate/proto';
 import { type Member, OwnMetadata, ReadBursts, ReadCache } from '@quorate/server';
 import type { SimProcess } from '../cluster/process.ts';
 import { logUniform, pick } from '../cluster/random.ts';
+import { probe } from '../cluster/requests.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 
@@ -17,6 +18,11 @@ export const valuesOnly: OwnMetadata = new OwnMetadata(attempt.metadata);
 const never = new Promise<never>(() => {});
 /** The responses to misses only fill the cache. */
 const listener: AttemptListener = { decode: () => {}, succeeded: () => {}, failed: () => never };
+
+/** Appends an entry, because the effects of a replaced tail prevent hits until the log has passed its end. */
+export function extendLog(cluster: SimCluster): void {
+  void cluster.requests.send(cluster.leader() ?? cluster.members[0]!, services.kv.methods.deleteRange, probe);
+}
 
 export class ApplicationThread {
   readonly #cluster: SimCluster;

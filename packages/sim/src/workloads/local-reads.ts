@@ -5,15 +5,15 @@
  * stale read, so all members then read the changed key, and so do the read caches of their applications.
  */
 import { compare, op } from '@quorate/client';
-import { type KeyValue, services, type TxnRequest } from '@quorate/proto';
+import { InternalRaftRequest, type KeyValue, MemberAttributesSet, services, type TxnRequest } from '@quorate/proto';
 import type { Member } from '@quorate/server';
 import { chance, logUniform, pick } from '../cluster/random.ts';
-import { probe, rootMetadata } from '../cluster/requests.ts';
+import { rootMetadata } from '../cluster/requests.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
 import type { MarkReached } from '../cluster/sometimes.ts';
 import { clockDriftMax } from '../faults/process-faults.ts';
 import { holderFaults, localReadsToggle } from '../faults/read-lease-faults.ts';
-import { ApplicationThread, valuesOnly } from './application-thread.ts';
+import { ApplicationThread, extendLog, valuesOnly } from './application-thread.ts';
 import { BaseWorkload } from './base-workload.ts';
 import type { WorkloadContext, WorkloadType } from './workload.ts';
 
@@ -43,8 +43,6 @@ export class LocalReaders extends BaseWorkload {
   /** Includes removed members, which serve reads until they exit. */
   readonly #hosts = new Set<SimMember>();
   readonly #hitWhileStalled: MarkReached = this.sometimes('local reads: a get hits while its member is paused', 5);
-  /** The member whose `localReads` attribute was cleared. */
-  #unpublished: SimMember | undefined;
   #writeCount = 0;
 
   constructor(context: WorkloadContext) {
@@ -81,10 +79,10 @@ export class LocalReaders extends BaseWorkload {
   /** Requires that a sole voter and every member with the setting read locally, and have cache hits again. */
   async probe(): Promise<void> {
     const { cluster } = this.context;
-    await this.#unpublished?.running?.published();
     let waiting = cluster.members.filter(({ running }, _, all) => all.length === 1 || running?.config.localReads);
     await cluster.waitFor(() => {
       waiting = waiting.filter((host) => !this.readsLocally(host) || !this.#get(host, unwrittenKey, true));
+      if (waiting.length > 0) extendLog(cluster);
       return waiting[0] && `a local read on ${waiting[0].name}, and a cache hit`;
     });
   }
@@ -111,11 +109,8 @@ export class LocalReaders extends BaseWorkload {
     if (holders.length <= cluster.members.length / 2 || !injector.isInjecting) return;
     // A fast leader and slow holders are the worst case for a lease.
     for (const host of holders) host.clock.setRate(1 + (host === cluster.leader() ? 1 : -1) * cluster.clockDrift);
-    const aim = pick(random, ['follower', 'follower', 'leader'] as const);
-    const leader = cluster.leader();
+    const aim = chance(random, 50) ? 'follower' : undefined;
     injector.inject({ type: pick(random, holderFaults), seed: random.below(2 ** 32), aim }, holders);
-    // A leader that is cut off then has a longer log than its successor.
-    if (leader !== undefined && aim === 'leader') scheduler.after(50, () => this.#flood(leader));
     // The next fault waits for this lease to expire, because two at a time would cost the quorum.
     for (const delayMs of [logUniform(random, 20, 150), random.below(200), 400 + random.below(300)]) {
       await scheduler.sleep(delayMs);
@@ -123,22 +118,15 @@ export class LocalReaders extends BaseWorkload {
     }
   }
 
-  #flood(host: SimMember): void {
-    const { cluster, random } = this.context;
-    for (let count = logUniform(random, 20, 200); count > 0 && !this.isStopped; count--)
-      void cluster.requests.send(host, deleteRange, probe);
-  }
-
-  /** A proposal of an earlier process without the setting can do this, if it arrives late. */
+  /** A proposal of an earlier process without the setting can do this, if it arrives late. The member must correct it. */
   #clearAttribute(): void {
     const host = this.randomMember();
     const member = host.serving;
-    if (member?.config.localReads !== true) return;
+    const record = member?.state.members.records().find(({ id }) => id === host.id);
+    if (record?.localReads !== true) return;
     this.context.trace.addFault(`${host.name} loses its localReads attribute`);
-    this.#unpublished = host;
-    Object.assign(member.config, { localReads: false });
-    member.published().catch(() => {});
-    Object.assign(member.config, { localReads: true });
+    const memberAttributesSet = MemberAttributesSet.create({ ...record, memberId: record.id, localReads: false });
+    member!.parts.features.propose(InternalRaftRequest.create({ memberAttributesSet })).catch(() => {});
   }
 
   #fillCaches(): void {

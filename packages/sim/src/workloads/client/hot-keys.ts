@@ -4,6 +4,7 @@
  */
 import type { Member } from '@quorate/server';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
+import { extendLog } from '../application-thread.ts';
 import { EmbeddedTopology } from '../topology/embedded-topology.ts';
 import { type EmbeddedHandle, threadPercents } from '../topology/hosted-app.ts';
 import type { WorkloadType } from '../workload.ts';
@@ -51,6 +52,7 @@ export class HotKeys extends ClientWorkload {
     await this.context.cluster.waitFor(() => {
       this.#readEverywhere();
       const slow = this.#handles.find((handle) => memberOf(handle) !== undefined && !this.#immediate.has(handle));
+      if (slow !== undefined) extendLog(this.context.cluster);
       return slow && `an immediate get through ${slow.id}`;
     });
   }
