@@ -29,19 +29,19 @@ export function keyHash(bytes: Uint8Array, start: number): number {
 
 /** All accesses are sequentially consistent. */
 export class SharedIndexes {
-  readonly buffer: SharedArrayBuffer;
+  readonly buffer: ArrayBufferLike;
   readonly #words: BigInt64Array;
 
-  /** Allocates the words for a cache of up to `capacityBytes`. */
-  static create(capacityBytes: number): SharedIndexes {
+  /** Allocates the words for a cache of up to `capacityBytes`. Some runtimes have no shared memory, so only a thread gets it. */
+  static create(capacityBytes: number, hasThread = false): SharedIndexes {
     const sizeBytes = BigInt64Array.BYTES_PER_ELEMENT * (firstKeyWord + keyWords);
-    const indexes = new SharedIndexes(new SharedArrayBuffer(sizeBytes));
+    const indexes = new SharedIndexes(hasThread ? new SharedArrayBuffer(sizeBytes) : new ArrayBuffer(sizeBytes));
     indexes.#store(Word.capacity, capacityBytes);
     indexes.clearLease();
     return indexes;
   }
 
-  constructor(buffer: SharedArrayBuffer) {
+  constructor(buffer: ArrayBufferLike) {
     this.buffer = buffer;
     this.#words = new BigInt64Array(buffer);
   }

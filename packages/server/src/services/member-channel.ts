@@ -39,7 +39,7 @@ export class MemberChannel implements Channel, InProcessChannel {
   readonly carriesAnyPath: boolean;
   readonly #methods: ReadonlyMap<string, ServiceMethod>;
   readonly #calls: ChannelCalls;
-  readonly #cache: InProcessChannel | undefined;
+  #cache: InProcessChannel | undefined;
   #isStopped = false;
 
   constructor(methods: readonly ServiceMethod[], options: MemberChannelOptions) {
@@ -53,7 +53,7 @@ export class MemberChannel implements Channel, InProcessChannel {
   }
 
   get inProcess(): InProcessChannel {
-    return this.#isStopped ? this : (this.#cache ?? this);
+    return this.#cache ?? this;
   }
 
   get isConnected(): boolean {
@@ -103,6 +103,7 @@ export class MemberChannel implements Channel, InProcessChannel {
   /** Fails all current and future calls with UNAVAILABLE. */
   stop(): void {
     this.#isStopped = true;
+    this.#cache = undefined;
     for (const call of this.#calls.all() as ChannelCall[]) call.stop();
   }
 

@@ -33,7 +33,8 @@ export class ReadCacheHost {
       name: 'quorate_read_cache_hits_total',
       help: 'Gets of the embedding application that its read cache served.',
     });
-    this.indexes = SharedIndexes.create(Math.min(capacityBytesMax, runtime.memory?.readCacheBytes ?? Infinity));
+    const capacityBytes = Math.min(capacityBytesMax, runtime.memory?.readCacheBytes ?? Infinity);
+    this.indexes = SharedIndexes.create(capacityBytes, hasThread);
     consensus.localReads.share(this.indexes);
     if (hasThread) consensus.onTick(() => this.countSharedHits());
   }

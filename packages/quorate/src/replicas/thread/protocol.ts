@@ -29,7 +29,7 @@ export interface ReadCacheMemory {
   /** Changes with the member, because a cloned buffer does not show whether it is the same memory. */
   readonly id: number;
   /** The buffer of the member's `SharedIndexes`. */
-  readonly indexes: SharedArrayBuffer;
+  readonly indexes: ArrayBufferLike;
   /** Its only element counts the `message` frames that the thread has written, and wraps around. */
   readonly messageCount: Int32Array;
 }
