@@ -31,6 +31,7 @@ export class Call implements WaitLimits, AttemptListener {
   mode: RetryMode = 'safe';
   isRead = false;
   isValuesOnly = false;
+  discardsBytes = false;
   /** The endpoint that the caller chose, if any. */
   only: Slot | undefined = undefined;
   /** Set for a write that may get a request ID. */

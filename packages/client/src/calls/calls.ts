@@ -38,7 +38,7 @@ import { EndpointPool, type Slot } from './endpoint-pool.ts';
 import { type Authenticate, anonymous, type Credentials, Identity } from './login.ts';
 import { RetriableWrite } from './retriable-write.ts';
 import { SharedLeases } from './ttl-leases.ts';
-import { isValuesOnly, withoutMark, withValuesOnlyHeader } from './values-only.ts';
+import { markOf, withoutMark, withValuesOnlyHeader } from './values-only.ts';
 import { type OpenSession, WriteSession } from './write-session.ts';
 
 /** Options of {@link Calls.embedded}. */
@@ -234,7 +234,9 @@ export class Calls implements Caller {
     if (call.bytes.length > this.#requestBytesMax) throw tooLarge(call.bytes.length, this.#requestBytesMax);
     call.mode = this.#isInternal ? 'never' : (call.options.retry ?? 'safe');
     call.isRead = isReadOnly;
-    call.isValuesOnly = isValuesOnly(options);
+    const mark = markOf(options);
+    call.isValuesOnly = mark !== undefined;
+    call.discardsBytes = mark === 'decoded';
     return call;
   }
 

@@ -13,27 +13,29 @@ export const valuesOnlyHeader = 'quorate-values-only';
 /** A symbol, so that the mark is not an option that applications can set. */
 const mark: unique symbol = Symbol('values only');
 
-type MarkedOptions = CallOptions & { readonly [mark]?: true };
+/** Whether the bytes of the values can reach the application, or are only decoded. */
+type Mark = 'kept' | 'decoded';
+type MarkedOptions = CallOptions & { readonly [mark]?: Mark };
 
-const onlyMark: MarkedOptions = { [mark]: true };
+const onlyMark: Readonly<Record<Mark, MarkedOptions>> = { kept: { [mark]: 'kept' }, decoded: { [mark]: 'decoded' } };
 /** Transports cache their encoded headers by the identity of the metadata. */
 const markedCredentials = new WeakMap<Credentials, Attempt['metadata']>();
 
 /** Returns parsed call options with the mark. */
-export function valuesOnly(call: CallOptions = noOptions): CallOptions {
-  if (call === noOptions) return onlyMark;
+export function valuesOnly(call: CallOptions = noOptions, bytes: Mark = 'kept'): CallOptions {
+  if (call === noOptions) return onlyMark[bytes];
   // A spread with a symbol key takes 2 µs.
   const { timeoutMs, signal, retry, endpoint, requireLeader } = call;
-  return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: true } as MarkedOptions;
+  return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: bytes } as MarkedOptions;
 }
 
 /** Returns the options of a call that need parsing, which the mark alone does not. */
 export function withoutMark(call: CallOptions): CallOptions {
-  return call === onlyMark ? noOptions : call;
+  return call === onlyMark.decoded || call === onlyMark.kept ? noOptions : call;
 }
 
-export function isValuesOnly(call: MarkedOptions | null): boolean {
-  return call?.[mark] === true;
+export function markOf(call: MarkedOptions | null): Mark | undefined {
+  return call?.[mark];
 }
 
 /** Returns the metadata of a marked call. */

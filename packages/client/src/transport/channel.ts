@@ -69,6 +69,8 @@ export interface InProcessChannel {
 
 /** @internal Learns the outcome of an attempt. */
 export interface AttemptListener {
+  /** True if the caller only decodes the response's bytes, which can then share their memory. */
+  readonly discardsBytes?: boolean;
   decode(response: Buffer): unknown;
   /** Called before the caller gets the response. */
   succeeded(response: unknown): void;

@@ -19,7 +19,7 @@ import type { Space } from '../space/space.ts';
 import { LiveMap, type LiveMapOptions } from './live-map.ts';
 import { putMany } from './put-many.ts';
 import { type StandardSchema, toParser } from './standard-schema.ts';
-import { jsonCodec, readValue, type ValueCodec } from './value-codec.ts';
+import { bytesCodec, jsonCodec, readValue, type ValueCodec } from './value-codec.ts';
 import { type Change, type UpdateOptions, ValueUpdates } from './value-updates.ts';
 import { ValueWatcher, type ValueWatchOptions } from './value-watcher.ts';
 
@@ -153,7 +153,12 @@ export class Values<Base> {
   ): Promise<Value | undefined> {
     try {
       checkArgumentCount('get(key, options)', extra);
-      const response = this.#space.kv.get(key, undefined, valuesOnly(parseStrictOptions('get', call, callNames)));
+      const bytes = this.#codec === bytesCodec ? 'kept' : 'decoded';
+      const response = this.#space.kv.get(
+        key,
+        undefined,
+        valuesOnly(parseStrictOptions('get', call, callNames), bytes),
+      );
       return response.then(this.#firstValue) as Promise<Value | undefined>;
     } catch (error) {
       return Promise.reject(error);

@@ -81,6 +81,16 @@ test('sends gets to the member while the deferred hits hold 25% of its capacity'
   expect([deferredHits(), deferredHits()]).toEqual([hitsMax, hitsMax]);
 });
 
+test('is bypassed after a long run of misses, and recovers when a key repeats', () => {
+  const { clock, hits, fill } = setUp();
+  fill('key', 1);
+  for (let i = 0; i < 70_000; i++) hits('other');
+  const results = Array.from({ length: 100 }, () => hits('key'));
+  clock.advance(0);
+  expect(results[0]).toBe(false);
+  expect(results.slice(32)).not.toContain(false);
+});
+
 test('has no hits once the member has not published for the duration of a lease', () => {
   const { clock, hits, fill } = setUp();
   fill('key', 1);

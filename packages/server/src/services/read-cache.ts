@@ -18,7 +18,7 @@ export interface ReadCacheOptions {
   readonly indexes: SharedIndexes;
   /** Its owner must release the deferred hits before a write can resolve. */
   readonly bursts: ReadBursts;
-  /** Returns the memory for a record, which the caller of the get then owns. */
+  /** Returns the memory for a record that the application may keep. */
   readonly allocate: (sizeBytes: number) => Buffer;
   readonly onHit: () => void;
 }
@@ -31,6 +31,13 @@ const ringGrowth = 4;
 /** The fractions of the capacity that one entry, and the hits that wait for the event loop, may take. */
 const entryShare = 1 / 64;
 const deferredShare = 1 / 4;
+/**
+ * A miss costs one credit, and a hit earns about as many as it saves time. Without credit, gets bypass
+ * the cache, so that a load that rarely repeats a key does not pay for it.
+ */
+const creditsMax = 65_536;
+const creditsPerHit = 5;
+const creditsPerBypass = 1 / 32;
 
 export class ReadCache implements InProcessChannel {
   readonly copiesRequests: boolean;
@@ -41,6 +48,7 @@ export class ReadCache implements InProcessChannel {
   #header: RangeResponse['header'];
   #readMs = Number.NEGATIVE_INFINITY;
   #deferredBytes = 0;
+  #credits = creditsMax;
 
   constructor(options: ReadCacheOptions) {
     this.#options = options;
@@ -49,9 +57,13 @@ export class ReadCache implements InProcessChannel {
   }
 
   call(path: string, request: Buffer, attempt: Attempt, listener: AttemptListener): Promise<unknown> {
-    const { clock, channel, indexes } = this.#options;
+    const { clock, channel, indexes, allocate } = this.#options;
     const keyStart = path === rangePath ? cacheableKeyStart(request, attempt) : undefined;
     if (keyStart === undefined) return channel.call(path, request, attempt, listener);
+    if (this.#credits < 1) {
+      this.#credits += creditsPerBypass;
+      return channel.call(path, request, attempt, listener);
+    }
     const nowMs = clock.nowMs();
     if (nowMs - this.#readMs >= 1) {
       this.#readMs = nowMs;
@@ -60,8 +72,9 @@ export class ReadCache implements InProcessChannel {
     // The lease is loaded first, because it vouches only for the words that were stored before it.
     if (!isLeaseValid(indexes.lease, nowMs, clock)) return channel.call(path, request, attempt, listener);
     const hash = keyHash(request, keyStart);
-    const response = this.#lookUp(hash, request);
+    const response = this.#lookUp(hash, request, listener.discardsBytes === true ? Buffer.allocUnsafe : allocate);
     if (response !== undefined) return this.#deliver(response, nowMs, attempt.signal);
+    this.#credits--;
     return channel.call(path, request, attempt, new Miss(this, hash, request, indexes.appliedIndex, listener));
   }
 
@@ -80,8 +93,8 @@ export class ReadCache implements InProcessChannel {
     this.#header = header;
   }
 
-  #lookUp(hash: number, request: Buffer): RangeResponse | undefined {
-    const { indexes, allocate } = this.#options;
+  #lookUp(hash: number, request: Buffer, allocate: ReadCacheOptions['allocate']): RangeResponse | undefined {
+    const { indexes } = this.#options;
     const ring = this.#ring;
     const at = ring?.find(hash, request);
     if (at === undefined || this.#deferredBytes > deferredShare * this.#capacityBytes) return undefined;
@@ -97,6 +110,7 @@ export class ReadCache implements InProcessChannel {
   #deliver(response: RangeResponse, nowMs: number, signal: AbortSignal | undefined): Promise<unknown> {
     const { bursts, onHit } = this.#options;
     onHit();
+    this.#credits = Math.min(this.#credits + creditsPerHit, creditsMax);
     if (!bursts.admit(nowMs)) return this.#defer(response, signal);
     return signal === undefined ? Promise.resolve(response) : unlessAbortedNext(response, signal);
   }

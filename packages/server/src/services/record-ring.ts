@@ -9,7 +9,7 @@ const headerBytes = 16;
 /** The hash table has one slot for this many bytes of the ring. */
 const bytesPerSlot = 128;
 /** The slots in which one hash can be stored. */
-const bucketSlots = 4;
+const bucketSlots = 8;
 
 export class RecordRing {
   readonly sizeBytes: number;
@@ -21,6 +21,8 @@ export class RecordRing {
   readonly #positions: Float64Array;
   /** The position of the next entry. It starts after the first lap, so that 0 marks an empty slot. */
   #head: number;
+  /** The position of the ring's first byte in the lap of {@link #head}. */
+  #lapStart: number;
 
   constructor(sizeBytes: number) {
     this.sizeBytes = sizeBytes;
@@ -29,7 +31,8 @@ export class RecordRing {
     this.#bucketCount = Math.ceil(sizeBytes / bytesPerSlot / bucketSlots);
     this.#hashes = new Int32Array(this.#bucketCount * bucketSlots);
     this.#positions = new Float64Array(this.#hashes.length);
-    this.#head = 2 * sizeBytes;
+    this.#lapStart = 2 * sizeBytes;
+    this.#head = this.#lapStart;
   }
 
   /** Returns whether an entry can be added without overwriting another. */
@@ -40,15 +43,17 @@ export class RecordRing {
   /** Adds an entry, or replaces that of the same request. It must be no larger than the ring. */
   set(hash: number, request: Buffer, record: Buffer, index: number): void {
     const sizeBytes = entryBytes(request, record);
-    const leftBytes = this.sizeBytes - (this.#head % this.sizeBytes);
-    if (sizeBytes > leftBytes) this.#head += leftBytes;
-    const at = this.#head % this.sizeBytes;
+    if (this.#head + sizeBytes > this.#lapStart + this.sizeBytes) {
+      this.#lapStart += this.sizeBytes;
+      this.#head = this.#lapStart;
+    }
+    const at = this.#head - this.#lapStart;
     this.#view.setFloat64(at, index, true);
     this.#view.setUint32(at + 8, request.length, true);
     this.#view.setUint32(at + 12, record.length, true);
     this.#bytes.set(request, at + headerBytes);
     this.#bytes.set(record, at + headerBytes + request.length);
-    const slot = this.#slotOf(hash);
+    const slot = this.#slotOf(hash) ?? this.#oldestSlot(hash);
     this.#hashes[slot] = hash;
     this.#positions[slot] = this.#head;
     this.#head += sizeBytes;
@@ -57,9 +62,9 @@ export class RecordRing {
   /** Returns the offset of the request's entry, which is valid until the next {@link set}, or undefined. */
   find(hash: number, request: Buffer): number | undefined {
     const slot = this.#slotOf(hash);
-    const position = this.#positions[slot]!;
-    if (this.#hashes[slot] !== hash || position < this.#head - this.sizeBytes) return undefined;
-    const at = position % this.sizeBytes;
+    const position = slot === undefined ? 0 : this.#positions[slot]!;
+    if (position < this.#head - this.sizeBytes) return undefined;
+    const at = position - this.#lapStart + (position < this.#lapStart ? this.sizeBytes : 0);
     if (this.#view.getUint32(at + 8, true) !== request.length) return undefined;
     for (let i = 0; i < request.length; i++) if (this.#bytes[at + headerBytes + i] !== request[i]) return undefined;
     return at;
@@ -77,15 +82,23 @@ export class RecordRing {
     return record;
   }
 
-  /** Returns the slot that has `hash`, or else the oldest of its bucket. */
-  #slotOf(hash: number): number {
-    const first = ((hash >>> 1) % this.#bucketCount) * bucketSlots;
+  #slotOf(hash: number): number | undefined {
+    const first = this.#firstSlot(hash);
+    for (let slot = first; slot < first + bucketSlots; slot++) if (this.#hashes[slot] === hash) return slot;
+    return undefined;
+  }
+
+  #oldestSlot(hash: number): number {
+    const first = this.#firstSlot(hash);
     let oldest = first;
-    for (let slot = first; slot < first + bucketSlots; slot++) {
-      if (this.#hashes[slot] === hash) return slot;
+    for (let slot = first + 1; slot < first + bucketSlots; slot++) {
       if (this.#positions[slot]! < this.#positions[oldest]!) oldest = slot;
     }
     return oldest;
+  }
+
+  #firstSlot(hash: number): number {
+    return ((hash >>> 1) % this.#bucketCount) * bucketSlots;
   }
 }
 
