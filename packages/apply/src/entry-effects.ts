@@ -16,7 +16,7 @@ import { keyOf } from './keys.ts';
 
 /** Receives the possible effects of an entry. */
 export interface EntryEffects {
-  changesKey(key: Key): void;
+  changesKey(key: Buffer): void;
   /** The range is [from, to), and has no upper bound if `to` is undefined. */
   deletesRange(from: Key, to: Key | undefined): void;
   revokesLease(id: bigint): void;
@@ -39,7 +39,7 @@ const neutralKinds = [
 export function effectsOf(entry: Entry, effects: EntryEffects): void {
   const request = requestOf(entry);
   if (request === undefined) effects.affectsAll();
-  else if (request.put !== undefined) effects.changesKey(keyOf(request.put.key));
+  else if (request.put !== undefined) effects.changesKey(request.put.key);
   else if (request.txn !== undefined) txnEffects(request.txn, effects);
   else if (request.deleteRange !== undefined) deleteEffects(request.deleteRange, effects);
   else if (request.leaseRevoke !== undefined) effects.revokesLease(request.leaseRevoke.id);
@@ -65,7 +65,7 @@ function requestOf({ type, data }: Entry): InternalRaftRequest | undefined {
 
 function txnEffects({ success, failure }: TxnRequest, effects: EntryEffects): void {
   for (const { requestPut, requestDeleteRange, requestTxn } of [...success, ...failure]) {
-    if (requestPut !== undefined) effects.changesKey(keyOf(requestPut.key));
+    if (requestPut !== undefined) effects.changesKey(requestPut.key);
     if (requestDeleteRange !== undefined) deleteEffects(requestDeleteRange, effects);
     if (requestTxn !== undefined) txnEffects(requestTxn, effects);
   }
@@ -73,6 +73,6 @@ function txnEffects({ success, failure }: TxnRequest, effects: EntryEffects): vo
 
 function deleteEffects({ key, rangeEnd }: DeleteRangeRequest, effects: EntryEffects): void {
   const end = keyOf(rangeEnd);
-  if (end === '') effects.changesKey(keyOf(key));
+  if (end === '') effects.changesKey(key);
   else effects.deletesRange(keyOf(key), end === '\0' ? undefined : end);
 }

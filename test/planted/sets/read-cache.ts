@@ -12,8 +12,8 @@ export const bugs: readonly PlantedBug[] = [
     id: 'read-cache-misses-key',
     fault: 'A change of a key does not invalidate it.',
     file: publisher,
-    from: 'changesKey(key: Key): void {',
-    to: 'changesKey(key: Key): void { return;',
+    from: 'changesKey(key: Buffer): void {',
+    to: 'changesKey(key: Buffer): void { return;',
   },
   {
     ...common,

@@ -76,8 +76,8 @@ export const bugs: readonly PlantedBug[] = [
     id: 'read-lease-misses-range-delete',
     fault: 'A pending range delete conflicts only with reads of its first key.',
     file: effects,
-    from: "if (end === '') effects.changesKey(keyOf(key));",
-    to: 'if (end.length >= 0) effects.changesKey(keyOf(key));',
+    from: "if (end === '') effects.changesKey(key);",
+    to: 'if (end.length >= 0) effects.changesKey(key);',
   },
   {
     ...common,

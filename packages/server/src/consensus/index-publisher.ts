@@ -3,7 +3,7 @@
  * indexes include the effects of every committed entry. See docs/internals/read-cache.md.
  */
 import { type EntryEffects, effectsOf } from '@quorate/apply';
-import { type Clock, type Key, keyToBytes } from '@quorate/base';
+import type { Clock } from '@quorate/base';
 import type { RawNode } from '@quorate/raft';
 import { type LeaseStart, leaseMs } from './read-lease.ts';
 import type { ReadLeaseHolder } from './read-lease-holder.ts';
@@ -66,8 +66,8 @@ export class IndexPublisher implements EntryEffects {
     this.#indexes.clearLease();
   }
 
-  changesKey(key: Key): void {
-    this.#indexes.invalidateKey(keyHash(keyToBytes(key), 0), this.#index);
+  changesKey(key: Buffer): void {
+    this.#indexes.invalidateKey(keyHash(key, 0), this.#index);
   }
 
   deletesRange(): void {

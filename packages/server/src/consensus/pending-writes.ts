@@ -4,7 +4,7 @@
  * lapses when that index is applied.
  */
 import { type EntryEffects, effectsOf } from '@quorate/apply';
-import { type Key, KeyMap } from '@quorate/base';
+import { type Key, KeyMap, keyFromBytes } from '@quorate/base';
 import type { RawNode } from '@quorate/raft';
 import type { ReadLeaseState } from './replicated-state-machine.ts';
 
@@ -67,8 +67,8 @@ class Effects implements EntryEffects {
     this.appliedIndex = startIndex;
   }
 
-  changesKey(key: Key): void {
-    this.#keys.set(key, this.index);
+  changesKey(key: Buffer): void {
+    this.#keys.set(keyFromBytes(key), this.index);
   }
 
   deletesRange(from: Key, to: Key | undefined): void {
