@@ -25,7 +25,6 @@ import { runInNewContext } from 'node:vm';
 import { findProgram, needs } from '@quorate/base/testing';
 import { build } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { CommandSession } from '../../support/cli/command-session.ts';
 import { type ExampleStage, exampleChecks } from '../../support/deploy/example-checks.ts';
 import {
   copyTemplate,
@@ -196,9 +195,8 @@ async function besideKvd(app: string, body: (stage: ExampleStage) => Promise<voi
 async function followReadme(app: string): Promise<void> {
   const [, file, command] = /Save the program above as `(.+?)`, and run `(.+?)`/.exec(getStarted)!;
   writeFileSync(join(app, file!), readmeProgram);
-  const program = new CommandSession(['sh', '-ec', `cd '${app}'; exec ${command}`]);
-  await program.says(/^printed report 1\n/).finally(() => program.kill());
-  expect(await program.ended()).toMatchObject({ stderr: '' });
+  const { stdout, stderr } = await run('sh', ['-ec', `exec ${command}`], { cwd: app, env, timeout: 60_000 });
+  expect({ stdout, stderr }).toEqual({ stdout: 'hello\ngreeting is now hello again\n', stderr: '' });
   await besideKvd(app, async ({ endpoint }) => {
     expect(await type(talk, app, { KVCTL_ENDPOINTS: endpoint })).toBe('OK\nhello\nworld\n');
     expect((await fetch(`http://${endpoint}/dashboard`)).status).toBe(200);

@@ -67,7 +67,7 @@ class Project {
   }
 }
 
-test('the quickstart grows the program of the README to three replicas, and kills one', needs('mv'), async () => {
+test('the quickstart grows its program to three replicas, and kills one', needs('mv'), async () => {
   const ports = await freePorts(6);
   // The page derives its ports from the replica's number.
   const page = read('docs/quickstart.md')
@@ -77,7 +77,7 @@ test('the quickstart grows the program of the README to three replicas, and kill
   const [single, status] = blocks(page, 'console').map((block) => /^\$ (.*)\n([^…]*)/.exec(block)!);
   const [grow, kill, restart, stop] = blocks(page, 'sh');
   const project = new Project();
-  const program = blocks(read('README.md'), 'js')[0]!;
+  const [program, openReplica] = blocks(page, 'js') as [string, string];
 
   project.save('app.mjs', program);
   const alone = project.start(single![1]!);
@@ -87,7 +87,7 @@ test('the quickstart grows the program of the README to three replicas, and kill
 
   project.save(
     'app.mjs',
-    program.replace(/^const db = .*\n/m, () => blocks(page, 'js')[0]!),
+    program.replace(/^const db = .*\n/m, () => openReplica),
   );
   // One shell runs all steps, as in a terminal. Its last lines clean up after a failure.
   const shell = new CommandSession(['/bin/sh']);
