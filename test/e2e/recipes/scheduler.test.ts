@@ -50,7 +50,7 @@ describe('a schedule', () => {
   ] as const)('handles missed times according to missed: %s', async (missed, minutes) => {
     // Start in the middle of a minute.
     await clock.advance(1.5 * minuteMs - (clock.wallMs() % minuteMs));
-    const startMs = clock.wallMs() - (clock.wallMs() % minuteMs);
+    const startMs = Math.floor(clock.wallMs() / minuteMs) * minuteMs;
     const runs: Run[] = [];
     const before = begin(runs, { missed });
     await waitFor('the first record', 30_000, () => db.json.get('queue/schedule:report/last-run'));
