@@ -9,7 +9,7 @@ export interface Release {
   readonly files: readonly string[];
   /** Tests in these files that are not run, because they use internals or inject slow faults. */
   readonly omitted: readonly string[];
-  /** Text to replace in its tests and pages: our own messages and internal names may change. */
+  /** Text to replace in its tests and pages: our own messages and internal names may change, and a test may have a bug. */
   readonly renamed: Readonly<Record<string, string>>;
   readonly exceptions: readonly Exception[];
   /** The exact number of tests that pass, so that none is lost unnoticed. */
@@ -39,6 +39,10 @@ const publicValues = {
 const memberStartup = {
   "vi.spyOn(Member, 'start')": "vi.spyOn((await import('@quorate/formation')).Startup.prototype, 'recover')",
 };
+/** The clock can advance between two readings, which made a test of the scheduler flaky. */
+const oneClockReading = {
+  'clock.wallMs() - (clock.wallMs() % minuteMs)': 'Math.floor(clock.wallMs() / minuteMs) * minuteMs',
+};
 const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease' };
 
 /** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
@@ -57,7 +61,7 @@ export const releases: readonly Release[] = [
       'a logger without `with`, such as console, gets each message with all its fields',
       'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: { ...publicValues, 'openOn(await sourcePlatform(directory), all)': 'open(all)' },
+    renamed: { ...publicValues, ...oneClockReading, 'openOn(await sourcePlatform(directory), all)': 'open(all)' },
     exceptions: [
       {
         test: 'subscribe waits for a slow handler, reports falling behind a compaction, and continues',
@@ -124,7 +128,7 @@ export const releases: readonly Release[] = [
       'keeps only the strings of a trace context',
       'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: ttlMessage,
+    renamed: { ...ttlMessage, ...oneClockReading },
     exceptions: [
       {
         test: 'add leaves a reserve for workers, unless the backlog is small',
@@ -173,6 +177,7 @@ export const releases: readonly Release[] = [
       'a queue does every job in a namespace of etcd',
     ],
     renamed: {
+      ...oneClockReading,
       '@quorate/parts/': '@quorate/recipes/',
       'no majority of the cluster was available': 'no quorum was available',
       'the store (?:fills up|is full)': 'store is running out of space|the store is full',
