@@ -29,10 +29,14 @@ class PlainTheme extends MarkdownTheme {
 
 export function load({ converter, renderer }) {
   renderer.defineTheme('plain', PlainTheme);
-  // Remove each message's codec type, which has the same name as the message but is not exported.
   converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
+    // Remove each message's codec type, which has the same name as the message but is not exported.
     for (const alias of project.getReflectionsByKind(ReflectionKind.TypeAlias)) {
       if (alias.type?.name === 'Codec') project.removeReflection(alias);
+    }
+    // `...extra: never[]` only lets a function detect surplus arguments.
+    for (const parameter of project.getReflectionsByKind(ReflectionKind.Parameter)) {
+      if (parameter.type?.toString() === 'never[]') project.removeReflection(parameter);
     }
   });
 }

@@ -115,7 +115,7 @@ export interface DurableOptions extends CommonOptions {
   /**
    * Lets several processes on this host open the directory, all with this option. One runs the
    * member and the others reach it through a socket; when it exits, another takes over. See
-   * [Several processes](../shared-directory.md). Default: false.
+   * [Run on one host](../shared-directory.md). Default: false.
    */
   readonly shared?: boolean;
   readonly inMemory?: false;

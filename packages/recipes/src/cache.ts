@@ -177,8 +177,9 @@ export class Cache<Value = unknown> {
    * expired, which is true for only one of several concurrent calls.
    */
   delete(key: CacheKey, limits?: Limits): Promise<boolean>;
-  /** Accepts the arguments of a collection's callback: `keys.forEach(cache.delete, cache)`. */
+  /** Accepts the arguments of a collection's callback: `keys.forEach(cache.delete, cache)`. @hidden */
   delete(key: CacheKey, index: unknown, keys: Iterable<unknown>): Promise<boolean>;
+  /** @hidden */
   delete(key: CacheKey): Promise<boolean>;
   async delete(cacheKey: CacheKey, given: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const limits = callLimits('delete(key, limits)', given, extra);

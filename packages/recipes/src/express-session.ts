@@ -66,7 +66,7 @@ export class SessionStore extends Store {
    * and returns their number. A request in flight cannot restore such a session.
    */
   endSessionsOf(user: string | number, limits?: Limits): Promise<number>;
-  /** Accepts the arguments of a collection's callback: `users.map(store.endSessionsOf, store)`. */
+  /** Accepts the arguments of a collection's callback: `users.map(store.endSessionsOf, store)`. @hidden */
   endSessionsOf(user: string | number, limits?: Limits | number | string): Promise<number>;
   endSessionsOf(user: string | number, limits: unknown = {}, ...extra: unknown[]): Promise<number> {
     return this.#sessions.endSessionsOf(user, isCollectionCallback(extra) ? {} : (limits as Limits));

@@ -346,7 +346,7 @@ export class Queue<Data = any> {
 
   /** Requeues a dead job and resets its attempts. Returns false if there is no such dead job. */
   retry(id: string, limits?: Limits): Promise<boolean>;
-  /** Also accepts the arguments of a collection's callback: `ids.map(queue.retry, queue)`. */
+  /** Also accepts the arguments of a collection's callback: `ids.map(queue.retry, queue)`. @hidden */
   retry(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
   async retry(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('retry(id, options)', limits, extra);
@@ -355,7 +355,7 @@ export class Queue<Data = any> {
 
   /** Deletes a waiting or dead job. Returns false if the job is active or does not exist. */
   remove(id: string, limits?: Limits): Promise<boolean>;
-  /** Also accepts the arguments of a collection's callback: `ids.map(queue.remove, queue)`. */
+  /** Also accepts the arguments of a collection's callback: `ids.map(queue.remove, queue)`. @hidden */
   remove(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
   async remove(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('remove(id, options)', limits, extra);
@@ -367,7 +367,7 @@ export class Queue<Data = any> {
    * {@link JobCanceledError}, in any process. Returns false if the job is dead or does not exist.
    */
   cancel(id: string, limits?: Limits): Promise<boolean>;
-  /** Also accepts the arguments of a collection's callback: `ids.map(queue.cancel, queue)`. */
+  /** Also accepts the arguments of a collection's callback: `ids.map(queue.cancel, queue)`. @hidden */
   cancel(id: string, ...rest: [limits?: Limits] | [key: unknown, collection: object]): Promise<boolean>;
   async cancel(id: string, limits: unknown = {}, ...extra: unknown[]): Promise<boolean> {
     const own = callLimits('cancel(id, options)', limits, extra);

@@ -143,7 +143,7 @@ export class RateLimiter {
 
   /** Refills a key's bucket. Other processes may keep rejecting the key for up to a second. */
   reset(key: string, options?: Limits): Promise<void>;
-  /** Accepts the arguments of a collection's callback: `keys.forEach(limiter.reset, limiter)`. */
+  /** Accepts the arguments of a collection's callback: `keys.forEach(limiter.reset, limiter)`. @hidden */
   reset(key: string): Promise<void>;
   async reset(key: string, options: Limits = {}, ...extra: unknown[]): Promise<void> {
     const limits = callLimits('reset(key, options)', options, extra);
