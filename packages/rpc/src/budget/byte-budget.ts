@@ -7,19 +7,22 @@ import { type EvictStalled, LargeItemPool, Pool, Share } from './pool.ts';
 
 /** Sizes in bytes. They can change while calls hold memory. */
 export interface BudgetSizes {
-  /** What a connection may always hold, so that light clients never wait. It must not change. */
+  /** The memory that each connection may use even if the pools are full, so that light clients never wait. It must not change. */
   readonly lightBytes: number;
-  /** Requests in flight. */
+  /** The capacity for requests that are being served. Further requests wait. */
   readonly requestBytes: number;
-  /** Requests in flight and those that wait for them. Beyond this, calls are rejected. */
+  /** The limit for requests that are being served or waiting. Further calls are rejected. */
   readonly requestLimitBytes: number;
-  /** Responses that are being built or sent. Large ones, above an eighth of this, get as much again. */
+  /**
+   * The capacity for responses that are being built or sent. A response above an eighth of this size
+   * counts as large, and uses a second pool with the same capacity.
+   */
   readonly responseBytes: number;
-  /** Large responses including slow downloads. A single one can be larger. */
+  /** The limit for all large responses, including those that clients download slowly. A single response may exceed it. */
   readonly largeResponseBytes: number;
-  /** The largest response. It exists twice while it is encoded. */
+  /** The size of the largest response. Encoding a response takes twice its size in memory. */
   readonly responseBytesMax: number;
-  /** The largest list on a transport that sends its pieces without joining them. */
+  /** The size of the largest range response on a transport that sends its pieces without concatenating them. */
   readonly listBytesMax: number;
 }
 

@@ -72,22 +72,22 @@ export class CallGroup {
     for (const call of this.all()) call.close();
   }
 
-  /** Starts the timer that expires `call`. For the call itself. */
+  /** Starts the timer that expires `call`. Only the call itself uses this. */
   startDeadline(call: GroupedCall, timeoutMs: number): Timer {
     return this.#clock.after(timeoutMs, call.expire.bind(call));
   }
 
-  /** Called when a request that can be held back is admitted or starts to wait. Only HTTP/2 has to act on that. */
+  /** Called when a request that is still arriving is admitted or starts to wait for memory. HTTP/2 then watches it for stalls. */
   uploadBegins(): void {}
 
-  /** Adds a call to the list. Only its constructor calls this. */
+  /** Adds a call to the list. Only the call's constructor uses this. */
   add(call: GroupedCall): void {
     call.previous = this.#last;
     if (this.#last !== undefined) this.#last.next = call;
     this.#last = call;
   }
 
-  /** Removes a call from the list. Only its `close` calls this. */
+  /** Removes a call from the list. Only the call's `close` uses this. */
   delete(call: GroupedCall): void {
     const { previous, next } = call;
     debugAssert(next !== undefined || this.#last === call, 'call is not in its group');

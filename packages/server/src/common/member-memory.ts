@@ -34,13 +34,13 @@ export interface MemoryLimit {
   readonly hasThread?: boolean | undefined;
 }
 
-/** What a member uses without any load, with a margin. */
+/** The memory that an idle member uses, with a margin. */
 const idleBytes = 100_000_000;
-/** What the thread of a member and its I/O threads add to that. */
+/** The additional memory of a member's worker thread and its I/O threads. */
 const threadBytes = 50_000_000;
-/** Calls get at least their share of this limit, below which Node.js cannot run. */
+/** The budget for calls is sized for a memory limit of at least this much, because Node.js cannot run with less. */
 const callLimitBytesMin = 64 * 1024 * 1024;
-/** Node.js and the buffers take most of a limit of this size. Beyond it, most memory is free. */
+/** Node.js and the member's buffers use most of a limit of this size. Memory above it is mostly available to calls. */
 const smallLimitBytes = 256_000_000;
 /** V8 collects buffers once they have grown by this much. */
 export const bufferGarbageBytes: number = 64 * 1024 * 1024;
@@ -51,7 +51,7 @@ const largeWriteRows = 30_000;
 /** After this time, a large write has normally been committed. */
 const collectionDelayMs = 5_000;
 const sampleIntervalMs = 1_000;
-/** The part of the garbage allowance that remains after each sample. */
+/** The factor by which the estimate of uncollected garbage decays with each sample. */
 const garbageDecay = 0.95;
 
 export class MemberMemory {
