@@ -45,3 +45,12 @@ test('locks, elections and sessions wait for a quorum, while other writes are at
   await waiting;
   expect(outcomes.sort()).toEqual(['always', 'election', 'lock', 'session']);
 });
+
+test('a standalone member rejects a second voter, which it could never reach', async () => {
+  const db = await open({ inMemory: true });
+  members.push(db);
+  await expect(db.cluster.memberAdd([await freeUrl()])).rejects.toMatchObject({ code: 'unhealthy' });
+  await db.text.put('key', 'value');
+  const added = await db.cluster.memberAdd([await freeUrl()], { isLearner: true });
+  expect(added.members.map(({ isLearner }) => isLearner).sort()).toEqual([false, true]);
+});

@@ -119,9 +119,22 @@ export class ClusterServer {
       live.state.members.check(change);
       throw new KvError('tooManyLearners');
     }
+    if (!isLearner) this.#checkCanHavePeers();
     this.#changes.checkQuorum(change);
     const type = isLearner ? ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE : ConfChangeType.CONF_CHANGE_ADD_NODE;
     return { type, record };
+  }
+
+  /**
+   * A standalone member does not listen for peers, so a second voter would cost it the quorum for good. If its
+   * placeholder URL has been updated, it is about to be reopened with a cluster.
+   */
+  #checkCanHavePeers(): void {
+    const { config, memberId, runtime } = this.#options;
+    const listedUrls = this.#members().find(({ id }) => id === memberId)?.peerURLs;
+    if (config.embedded !== 'standalone' || listedUrls?.join() !== config.initialCluster[0]?.peerUrls.join()) return;
+    runtime.logger.warn('rejected a new voter, because this member was opened without the cluster option');
+    throw new KvError('unhealthy');
   }
 
   /**
