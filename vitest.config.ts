@@ -45,12 +45,12 @@ const fromSource = {
 const group0: Settings = { sequence: { groupOrder: 0 }, testTimeout: timeoutOf(60_000), hookTimeout: 60_000 };
 
 /**
- * All other tests use the build output. Node.js loads it natively, which is faster than running
- * sources whose imports vitest has rewritten.
+ * All other tests use the build output, in which `quorate` is the published package. Node.js loads
+ * it natively, as it does for users.
  */
 const built: Settings = {
   globalSetup: 'test/build.ts',
-  server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
+  server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
   testTimeout: timeoutOf(900_000),
   hookTimeout: 120_000,
   env: { TMPDIR: quickDirectory() },

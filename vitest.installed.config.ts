@@ -17,10 +17,9 @@ const installed: Plugin = {
   name: 'installed-package',
   enforce: 'pre',
   async resolveId(id, importer) {
-    const isPublished = id === 'quorate' || /^@quorate\/(?:client$|recipes\/)/.test(id);
+    const isPublished = /^quorate(?:\/|$)/.test(id);
     if (folder === undefined || !isPublished || !importer?.endsWith('.test.ts')) return undefined;
-    const name = id.replace(/^@quorate\/(?:recipes\/)?/, 'quorate/');
-    return this.resolve(name, join(folder, 'package.json'), { skipSelf: true });
+    return this.resolve(id, join(folder, 'package.json'), { skipSelf: true });
   },
 };
 
@@ -30,7 +29,7 @@ export default defineConfig({
     pool: 'forks',
     include: ['test/e2e/recipes/integrations.test.ts'],
     globalSetup: folder === undefined ? 'test/build.ts' : [],
-    server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
+    server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
     testTimeout: 120_000,
     hookTimeout: 120_000,
   },

@@ -3,8 +3,6 @@ import { defineConfig } from 'vitest/config';
 // Soak tests take minutes to hours and can use gigabytes of disk. They run before a release, one
 // file at a time. The regular suites have a short version of each.
 export default defineConfig({
-  resolve: { conditions: ['kvsource'] },
-  ssr: { resolve: { conditions: ['kvsource'] } },
   test: {
     name: 'soak',
     pool: 'forks',
@@ -12,6 +10,7 @@ export default defineConfig({
     reporters: ['default', './scripts/summary-reporter.mjs'],
     include: ['test/soak/**/*.test.ts'],
     globalSetup: 'test/build.ts',
+    server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
     testTimeout: 1_800_000,
     hookTimeout: 300_000,
     passWithNoTests: true,

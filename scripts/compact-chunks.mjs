@@ -4,10 +4,9 @@
  * own line.
  */
 import { minifySync } from 'rolldown/utils';
+import { moduleComment, recordModuleLines } from './module-lines.mjs';
 import { rewriteChunks } from './rewrite.mjs';
 
-/** The comment that rolldown puts above each source module. */
-const moduleComment = /^\/\/ \S+\.[cm]?[jt]s\n/gm;
 /** A generated module, from its comment to the next one or the end of the chunk. */
 const generatedModule = new RegExp(`^// \\S*/proto/src/gen/[^]*?(?=${moduleComment.source}|(?![^]))`, 'gm');
 /** A top-level declaration of several lines. It ends with brackets in the first column. */
@@ -23,6 +22,7 @@ export const compactChunks = {
   // rolldown would reformat the result of `renderChunk`.
   generateBundle(_options, bundle) {
     rewriteChunks('minify the codecs', bundle, generatedModule, ([code]) => code.replace(longDeclaration, minified));
+    recordModuleLines(bundle);
     rewriteChunks('remove the module comments', bundle, moduleComment, '');
     rewriteChunks('remove the indentation', bundle, indentation, '');
   },

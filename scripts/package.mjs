@@ -1,8 +1,7 @@
 /**
  * Builds the contents of the `quorate` npm package in the root `dist` directory: libraries,
  * executables and type declarations. Workspace packages and some third-party libraries are bundled;
- * the rest are `dependencies` in package.json. It runs after setup.mjs during `npm pack`, `npm
- * publish` and installation from git.
+ * the rest are `dependencies` in package.json. build.mjs runs it when `dist` is outdated.
  */
 import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -12,6 +11,7 @@ import { compactChunks } from './compact-chunks.mjs';
 import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
+import { writeModuleLines } from './module-lines.mjs';
 import { bundlePrograms, isThirdParty } from './programs.mjs';
 import { recipeNames } from './recipes.mjs';
 import { rewrite, rewriteChunks } from './rewrite.mjs';
@@ -57,8 +57,8 @@ const plugins = [
 rmSync(output, { recursive: true, force: true });
 await writeModules();
 await writeCommonJs();
-writeLauncher('kvd', "import('../kvd.js')");
-writeLauncher('kvctl', "require('../kvctl.cjs')");
+writeLauncher('kvd');
+writeLauncher('kvctl');
 await bundlePrograms({ dashboard: join(packages, 'dashboard', 'dist', dashboardModule) }, output, {});
 await bundleLibraries(join(output, 'libraries'));
 writeTracedFiles(root, output);
@@ -66,6 +66,7 @@ copyDeclarations(
   Object.values(libraries).map(([owner, file]) => join(packages, owner, 'dist', `${file}.d.ts`)),
   join(output, 'types'),
 );
+writeModuleLines(output);
 
 /**
  * Writes the libraries and kvd as ES modules. They share the server's code; unlike in CommonJS,
@@ -118,13 +119,12 @@ async function writeCommonJs() {
   });
 }
 
-/** Copies an executable's launcher script from its package, and makes it load the bundle with `load`. */
-function writeLauncher(name, load) {
+/** Copies an executable's launcher script from its package. */
+function writeLauncher(name) {
   const text = readFileSync(join(packages, name, 'bin', `${name}.js`), 'utf8');
   const target = join(output, 'bin', `${name}.cjs`);
   mkdirSync(dirname(target), { recursive: true });
-  const loading = rewrite(`make ${name} load its bundle`, text, "require('../dist/program.cjs')", load);
-  writeFileSync(target, rewrite(`move the compile cache of ${name}`, loading, '../dist/', '../'));
+  writeFileSync(target, rewrite(`relocate the launcher of ${name}`, text, '../../../dist/', '../'));
   chmodSync(target, 0o755);
 }
 

@@ -3,27 +3,17 @@
  * load faster than hundreds of modules. Dynamic imports get their own files.
  */
 import { isAbsolute } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 
-/** Files other than its sources whose changes require rebundling an executable. */
-export const programInputs = [fileURLToPath(import.meta.url)];
-
-/** Returns whether an import refers to a workspace package. Only `quorate` itself has no scope. */
+/** Returns whether an import refers to a workspace package. */
 export function isWorkspace(id) {
-  return /^(?:@quorate\/|quorate(?:\/|$))/.test(id);
+  return id.startsWith('@quorate/');
 }
 
 /** Returns whether an import refers to neither a file nor a workspace package. */
 export function isThirdParty(id) {
   return !/^[.\0]/.test(id) && !isAbsolute(id) && !isWorkspace(id);
 }
-
-/**
- * Options for an executable that shares no chunks with others. Code that lazy chunks also need
- * stays in the entry chunk, because calls across chunks are slower.
- */
-export const inOneFile = { preserveEntrySignatures: 'allow-extension' };
 
 /** Bundles `input` into `directory`, without third-party libraries. `options` go to rolldown. */
 export async function bundlePrograms(input, directory, { output: files, ...options }) {

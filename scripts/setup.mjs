@@ -18,7 +18,7 @@ if (mustInstall()) {
   // omits the build tools, so override both.
   run(...npm('ci', '--no-dry-run', '--include=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'));
 }
-if (!existsSync(join(root, 'packages', 'kvd', 'dist'))) log('building');
+if (!existsSync(join(root, 'dist'))) log('building');
 run(process.execPath, join(root, 'scripts', 'build.mjs'), ...process.argv.slice(2));
 
 function checkNode() {

@@ -1,7 +1,7 @@
 /**
  * Lets simulator seeds shrink the limits that are module constants. The plugin turns them into
- * variables and registers them for packages/sim/src/swarm/small-limits.ts. The published package and
- * the executables are bundled without it.
+ * variables and registers them for packages/sim/src/swarm/small-limits.ts. The published package is
+ * bundled without it.
  */
 import { relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';

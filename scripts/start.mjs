@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const dataDir = join(root, 'data');
-const kvd = join(root, 'packages', 'kvd', 'bin', 'kvd.js');
+const kvd = join(root, 'dist', 'bin', 'kvd.cjs');
 const healthyWithinMs = 60_000;
 
 const members = [

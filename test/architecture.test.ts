@@ -97,7 +97,6 @@ const ownPackage = new RegExp(
   `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:browser|cache|client|fastify-session|internal|rpc|tls|gateway|node|pubsub|queue|rate-limiter|runner|scheduler|serving|trailer))?)$`,
 );
 const packageOf = (own: string): string => own.split('/')[0]!;
-const manifestNameOf = (name: string): string => (name === 'quorate' ? name : `@quorate/${name}`);
 
 /** `base/node` is the one folder of a pure package that may use Node.js. */
 function isPure({ package: name, path, isTest }: Source): boolean {
@@ -161,7 +160,7 @@ describe('packages', () => {
       ).toEqual([]);
       const declared = Object.keys(manifest.dependencies ?? {});
       const rule = rules[name]!;
-      const allowed = new Set([...rule.own.map((own) => manifestNameOf(packageOf(own))), ...rule.libraries]);
+      const allowed = new Set([...rule.own.map((own) => `@quorate/${packageOf(own)}`), ...rule.libraries]);
       expect(
         declared.filter((dependency) => !allowed.has(dependency)),
         name,

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, 
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { needs } from '@quorate/base/testing';
-import { Client, open } from 'quorate';
+import { Client, open } from '@quorate/quorate';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePorts } from './support/ports.ts';
 

@@ -2,13 +2,13 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type DurableOptions, open, type Quorate } from 'quorate';
+import { type DurableOptions, open, type Quorate } from '@quorate/quorate';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { freePorts } from './support/ports.ts';
 import { releasedBuild, releasedOpen } from './support/upgrades/released.ts';
 
-const open010 = await releasedOpen('bbf8609');
-const open045 = await releasedOpen('4c43b7d');
+const open010 = await releasedOpen<typeof open>('bbf8609');
+const open045 = await releasedOpen<typeof open>('4c43b7d');
 const open0100 = (await releasedBuild('af4bd500')?.load<{ open: typeof open }>('quorate'))?.open;
 
 /** The default limits history to 25% of this quota, which {@link overwrite} exceeds. */

@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { open } from 'quorate';
+import { open } from '@quorate/quorate';
 import { expect, onTestFinished, test } from 'vitest';
 import { publicFunctions } from './options/public-functions.ts';
 import { type Observation, observe, type PublicFunction } from './options/scenario.ts';

@@ -1,6 +1,7 @@
 /** A pino logger, such as Fastify's `app.log`, works as the `logger` option. */
+
+import { Client, open } from '@quorate/quorate';
 import { pino } from 'pino';
-import { Client, open } from 'quorate';
 import { expect, test, vi } from 'vitest';
 import { freePorts } from './support/ports.ts';
 

@@ -3,7 +3,7 @@
  * exported types, and these tests cover the runtime values and the deprecated aliases.
  */
 
-import type * as current from 'quorate';
+import type * as current from '@quorate/quorate';
 import { describe, expect, expectTypeOf, onTestFinished, test } from 'vitest';
 import * as client from './released/client.ts';
 import * as quorate from './released/quorate.ts';

@@ -1,7 +1,7 @@
 /** Tests the `parse` option with the schema libraries that applications use. */
 import type { InvalidValueError, LiveMap, StandardSchema } from '@quorate/client';
+import { open, type Quorate } from '@quorate/quorate';
 import { type } from 'arktype';
-import { open, type Quorate } from 'quorate';
 import * as v from 'valibot';
 import { afterAll, beforeAll, expect, expectTypeOf, test } from 'vitest';
 import { z } from 'zod';

@@ -11,8 +11,8 @@ import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { lmdbBackendFactory, walkLmdbFile } from '@quorate/backend';
 import { noCrashPoints, silentLogger, silentMeter, UnsupportedError } from '@quorate/base';
+import { open, type Quorate } from '@quorate/quorate';
 import { nodeClock } from '@quorate/runtime';
-import { open, type Quorate } from 'quorate';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 const stored = new URL('support/upgrades/stored-by-0.1.0.json', import.meta.url);

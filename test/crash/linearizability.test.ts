@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { needs, scaled } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { runKvctl } from '../support/cli/kvctl.ts';
 import { RawClient } from '../support/clients/raw-client.ts';

@@ -5,7 +5,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { scaled } from '@quorate/base/testing';
-import { Client, KvError } from '@quorate/client';
+import { Client, KvError } from 'quorate/client';
 import { afterAll, expect, test } from 'vitest';
 import { freshRandom } from '../support/cluster/storm.ts';
 import { enableUsers } from '../support/security/users.ts';

@@ -16,7 +16,7 @@ needs() {
 if [ -z "${FAULT_DIRECTORY-}" ]; then
 	script=$(realpath "$0")
 	cd "${script%/*}/../.." || exit 1
-	[ -f packages/kvd/dist/main.js ] || skip "needs npm run setup"
+	[ -f dist/bin/kvd.cjs ] || skip "needs npm run setup"
 	needs unshare ip mount
 	box=(unshare --net --pid --fork --kill-child --mount-proc)
 	"${box[@]}" true 2>/dev/null || box+=(--map-root-user)
@@ -55,7 +55,7 @@ child() {
 kvd() {
 	local name=$1
 	shift
-	"${wrap[@]}" node packages/kvd/bin/kvd.js --data-dir "$dir/$name" "$@" >>"$dir/$name.log" 2>&1 &
+	"${wrap[@]}" node dist/bin/kvd.cjs --data-dir "$dir/$name" "$@" >>"$dir/$name.log" 2>&1 &
 	pid=$!
 }
 
@@ -92,7 +92,7 @@ three() {
 
 # kvctl ARG...: runs kvctl against port 23000. Override with `endpoints=… kvctl ARG...`.
 endpoints=127.0.0.1:23000
-kvctl() { KVCTL_ENDPOINTS=$endpoints "${net[@]}" node packages/kvctl/bin/kvctl.js "$@"; }
+kvctl() { KVCTL_ENDPOINTS=$endpoints "${net[@]}" node dist/bin/kvctl.cjs "$@"; }
 
 # js [ARG...]: runs the module on standard input, which may import the project's packages.
 js() { "${net[@]}" node --input-type=module - "$@"; }

@@ -12,6 +12,8 @@ import {
   type ValueSpace,
 } from '@quorate/client';
 import { kvService, watchService } from '@quorate/proto';
+import { type OpenOptions, Quorate } from '@quorate/quorate';
+import { openOn, type Platform } from '@quorate/quorate/internal';
 import { Cache } from '@quorate/recipes/cache';
 import { SessionStore as ExpressStore } from '@quorate/recipes/express-session';
 import { SessionStore as FastifyStore } from '@quorate/recipes/fastify-session';
@@ -23,8 +25,6 @@ import { removeSchedule, schedule } from '@quorate/recipes/scheduler';
 import { createAdapter } from '@quorate/recipes/socket.io';
 import { quorateDriver } from '@quorate/recipes/unstorage';
 import { StandbyAdmin, StandbyFleet, StandbyGroup, StandbyMember } from '@quorate/standby';
-import { type OpenOptions, Quorate } from 'quorate';
-import { openOn, type Platform } from 'quorate/internal';
 import { vi } from 'vitest';
 import type { PublicFunction, World } from './scenario.ts';
 

@@ -25,9 +25,10 @@ export function assemble({ commit, renamed }: Release, directory: string): void 
   const paths = git(['ls-files', '-z']).split('\0');
   const taken = paths.filter((path) => takenFromRelease.test(path));
   git(['checkout-index', '--stdin', '-z', `--prefix=${directory}/`], taken.join('\0'));
-  for (const path of taken.filter((one) => /\.(?:ts|md)$/.test(one)).map((one) => join(directory, one))) {
+  for (const path of taken.filter((one) => /\.(?:ts|md)$/.test(one))) {
     const rename = (text: string, [from, to]: [string, string]): string => text.replaceAll(from, to);
-    writeFileSync(path, Object.entries(renamed).reduce(rename, readFileSync(path, 'utf8')));
+    const text = Object.entries(renamed).reduce(rename, readFileSync(join(directory, path), 'utf8'));
+    writeFileSync(join(directory, path), withCurrentNames(path, text));
   }
   for (const path of takenFromBuild) {
     mkdirSync(dirname(join(directory, path)), { recursive: true });
@@ -42,12 +43,18 @@ export function assemble({ commit, renamed }: Release, directory: string): void 
   }
 }
 
+/** End-to-end tests get the published package. Unit tests use internal modules, so they get the workspaces. */
+function withCurrentNames(path: string, text: string): string {
+  if (path.startsWith('packages/')) return text.replace(/(?<=from ')quorate(?=['/])/g, '@quorate/quorate');
+  return text.replaceAll("'@quorate/client'", "'quorate/client'").replaceAll("'@quorate/recipes/", "'quorate/");
+}
+
 /** Returns the current modules that stand in for a source file that tests import by its path. */
 function entryPointsFor(path: string): string[] {
   const [, name, file] = /^packages\/(\w+)\/src\/(.*)\.ts$/.exec(path) ?? [];
   // The client's fake network is built on its internal exports.
   if (name === 'client') return ['@quorate/client', '@quorate/client/internal'];
-  if (name === 'quorate') return [file === 'grpc' ? 'quorate/grpc' : 'quorate'];
+  if (name === 'quorate') return [file === 'grpc' ? '@quorate/quorate/grpc' : '@quorate/quorate'];
   if (name === 'recipes' || name === 'parts') return [`@quorate/recipes/${file!.split('/')[0]}`];
   return [];
 }

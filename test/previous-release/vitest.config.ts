@@ -12,7 +12,7 @@ const config: ViteUserConfig = {
     pool: 'forks',
     maxWorkers: 1,
     isolate: false,
-    server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
+    server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
     testTimeout: 120_000,
     hookTimeout: 120_000,
   },

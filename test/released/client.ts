@@ -195,7 +195,7 @@ export type {
   WatchRequest,
   WatchResponse,
   WatchUpdate,
-} from 'quorate/client';
+} from '@quorate/quorate/client';
 export {
   type AcquiredLock,
   AlarmType,
@@ -276,4 +276,4 @@ export {
   Watches,
   WatchHub,
   withLock,
-} from 'quorate/client';
+} from '@quorate/quorate/client';

@@ -191,7 +191,7 @@ export type {
   WatchRequest,
   WatchResponse,
   WatchUpdate,
-} from 'quorate';
+} from '@quorate/quorate';
 export {
   type AcquiredLock,
   AlarmType,
@@ -263,4 +263,4 @@ export {
   ValueWatcher,
   WatchCanceledError,
   withLock,
-} from 'quorate';
+} from '@quorate/quorate';

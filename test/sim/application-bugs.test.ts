@@ -1,5 +1,5 @@
 /** The bugs that each need a fault with a special aim. The soak test of this name has the others. */
-import { simulate } from '@quorate/sim';
+import { simulate } from 'quorate/testing';
 import { expect, test } from 'vitest';
 import { applicationBugs } from '../support/simulator/simulated-applications.ts';
 

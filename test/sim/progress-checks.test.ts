@@ -18,11 +18,11 @@ import {
 } from '@quorate/client';
 import { Startup } from '@quorate/formation';
 import { KeyValue, RangeResponse, ResponseHeader, services } from '@quorate/proto';
+import type { Quorate } from '@quorate/quorate/internal';
 import { Queue } from '@quorate/recipes/queue';
 import { type Member, ReadCache } from '@quorate/server';
 import { appsOf, SimCluster, type SimMember } from '@quorate/sim';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
-import type { Quorate } from 'quorate/internal';
 import { afterEach, describe, expect, type MockInstance, test, vi } from 'vitest';
 import { at, type Case, errors, override, responses, type Tamper, unsent, violationOf } from './tampering.ts';
 

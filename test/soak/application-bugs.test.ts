@@ -1,7 +1,7 @@
 /** `simulate` finds each application bug with its default seeds, and accepts the correct code. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { simulate } from '@quorate/sim';
+import { simulate } from 'quorate/testing';
 import { expect, test } from 'vitest';
 import { applicationBugs, correctApplications } from '../support/simulator/simulated-applications.ts';
 
@@ -15,9 +15,7 @@ test.each(Object.entries(correctApplications))('accepts the correct %s', async (
 });
 
 test('the lock example fails without fencing, and passes with it', () => {
-  const input = readFileSync(new URL('../../examples/lost-update.test.mjs', import.meta.url), 'utf8')
-    .replace("'quorate/client'", "'@quorate/client'")
-    .replace("'quorate/testing'", "'@quorate/sim'");
+  const input = readFileSync(new URL('../../examples/lost-update.test.mjs', import.meta.url), 'utf8');
   const { stdout } = spawnSync(process.execPath, ['--input-type=module', '--test-reporter=tap'], {
     input,
     encoding: 'utf8',

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { SeededRandom } from '@quorate/base';
 import { scaled } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { afterEach, expect, test } from 'vitest';
 import { tryBackup } from '../support/backup/etcd-after-restore.ts';
 import { freshSeed } from '../support/fresh-seed.ts';

@@ -105,7 +105,6 @@ describe('a framework template', needs('Node.js 24', recentNode !== undefined), 
   beforeAll(async () => {
     mkdirSync(tools);
     await run('npm install --prefix . pnpm@10', tools);
-    await run('node scripts/package.mjs', root);
     tarball = (await run(`npm pack --ignore-scripts --silent --pack-destination '${folder}'`, root)).trim();
   });
 

@@ -8,7 +8,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { needs, scaled } from '@quorate/base/testing';
-import { Client, op } from '@quorate/client';
+import { Client, op } from 'quorate/client';
 import { afterEach, expect, test } from 'vitest';
 import { restoredEtcd } from '../support/backup/etcd-after-restore.ts';
 import { type EtcdInstallation, installedEtcds } from '../support/servers/etcd-process.ts';

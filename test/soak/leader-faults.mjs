@@ -21,7 +21,7 @@ import { closeSync, mkdirSync, mkdtempSync, openSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 
 const [program, ...faults] = process.argv.slice(2);
 const names = ['a', 'b', 'c'];
@@ -67,7 +67,7 @@ class Cluster {
       'initial-cluster': names.map((each) => `${each}=${peerOf(each)}`).join(','),
     };
     const args = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`);
-    const kvd = [process.execPath, 'packages/kvd/bin/kvd.js'];
+    const kvd = [process.execPath, 'dist/bin/kvd.cjs'];
     const [command, ...first] = program === 'kvd' ? kvd : [join(process.env.ETCD_BIN ?? '', 'etcd')];
     const log = openSync(join(this.#root, `${name}.log`), 'a');
     this.#processes.set(name, spawn(command, [...first, ...args], { stdio: ['ignore', log, log] }));

@@ -8,7 +8,7 @@
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { scaled } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { smallestLimitBytes } from '../support/servers/emulated-limit.ts';
 import { calm, KvdCluster, type KvdProcess, memberPrograms } from '../support/servers/kvd-process.ts';

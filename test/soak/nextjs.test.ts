@@ -34,7 +34,6 @@ interface Server {
 beforeAll(async () => {
   mkdirSync(join(app, 'app', 'visits'), { recursive: true });
   writeFileSync(join(app, 'package.json'), '{ "private": true }');
-  await run(process.execPath, [join(root, 'scripts', 'package.mjs')]);
   const pack = ['pack', '--ignore-scripts', '--silent', '--pack-destination', folder];
   const tarball = join(folder, (await run('npm', pack, { cwd: root })).stdout.trim());
   const options = ['--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund'];

@@ -41,7 +41,6 @@ test('a reload fails no request and skips no number', needs('Node.js 24', recent
   const ownerPid = (): number => JSON.parse(readFileSync(join(app, 'data', 'lock'), 'utf8')).pid;
 
   cpSync(join(root, 'examples', 'templates', 'pm2'), app, { recursive: true });
-  await runIn(root, 'node', join('scripts', 'package.mjs'));
   const tarball = await runIn(root, 'npm', 'pack', '--ignore-scripts', '--silent', '--pack-destination', app);
   const quietly = ['--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund'];
   await run('npm', 'install', ...quietly, `./${tarball}`, 'pm2@7.0.4');

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { isDeepStrictEqual } from 'node:util';
 import { findProgram, needs } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { freePorts } from '../support/ports.ts';
 import { EtcdProcess, installedEtcds } from '../support/servers/etcd-process.ts';

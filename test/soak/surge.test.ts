@@ -20,7 +20,6 @@ test('surge deployments onto empty disks lose no write', needsNetworkHosts(), as
   onTestFinished(() => rmSync(app, { recursive: true, force: true }));
   const run = async (cwd: string, program: string, ...args: string[]): Promise<string> =>
     (await promisify(execFile)(program, args, { cwd })).stdout.trim();
-  await run(root, 'node', join('scripts', 'package.mjs'));
   const tarball = await run(root, 'npm', 'pack', '--ignore-scripts', '--silent', '--pack-destination', app);
   writeFileSync(join(app, 'package.json'), '{}');
   await run(app, 'npm', 'install', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund', `./${tarball}`);

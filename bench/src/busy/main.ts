@@ -168,7 +168,7 @@ async function measureStartup(setup: Setup): Promise<Sample> {
   if (setup === 'redis') return {};
   const dataDir = join(values.directory, 'standalone');
   const options = { dataDir, thread: setup !== 'default', localReads: setup === 'local' };
-  const application = new Application({ library: join(root, 'packages'), options });
+  const application = new Application({ library: join(root, 'dist'), options });
   try {
     return { startupMs: await application.call('startupMs'), startedBytes: await application.call('residentBytes') };
   } finally {

@@ -52,7 +52,7 @@ const keyCount = positiveInteger('--keys', values.keys);
 const callerCounts = values.callers.split(',').map((callers) => positiveInteger('--callers', callers));
 
 const setups = [values.baseline, root].map((checkout, i): CallerOptions => {
-  const library = resolve(checkout, 'packages', 'quorate', 'dist', 'index.js');
+  const library = resolve(checkout, 'dist', 'quorate.js');
   if (!existsSync(library)) throw new Error(`${checkout} is not a built checkout; run "npm run setup" there`);
   const dataDir = join(values.directory, String(i));
   const cluster = kind === 'cluster' ? { peerPort: 24_930 + i } : {};

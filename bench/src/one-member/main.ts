@@ -42,7 +42,7 @@ loadSqlite();
 
 mkdirSync(values.directory, { recursive: true });
 const directory = mkdtempSync(join(values.directory, 'quorate-bench-one-member-'));
-const library = join(root, 'packages', 'quorate', 'dist', 'index.js');
+const library = join(root, 'dist', 'quorate.js');
 const callers = new Map(stores.map((store) => [store, start(store)]));
 const rows: OneMemberRow[] = [];
 try {

@@ -1,7 +1,7 @@
 /** Growth scenarios for locks and elections. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, Election, LockNameConflictError, Mutex, Session } from '@quorate/client';
+import { type Client, Election, LockNameConflictError, Mutex, Session } from 'quorate/client';
 import { burst, countdown, fill, repeat, type Scenario, sample, type Trial } from './scenario.ts';
 
 /** Long enough that no lease is renewed during a trial. */

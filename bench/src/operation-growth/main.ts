@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { parseArgs } from 'node:util';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { SingleMember } from '../servers/single-member.ts';
 import { lockScenarios } from './lock-scenarios.ts';

@@ -1,9 +1,9 @@
 /** Growth scenarios for the job queue, the scheduler, the rate limiter and the cache. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Cache } from '@quorate/recipes/cache';
-import { Queue } from '@quorate/recipes/queue';
-import { RateLimiter } from '@quorate/recipes/rate-limiter';
-import { schedule } from '@quorate/recipes/scheduler';
+import { Cache } from 'quorate/cache';
+import { Queue } from 'quorate/queue';
+import { RateLimiter } from 'quorate/rate-limiter';
+import { schedule } from 'quorate/scheduler';
 import { burst, countdown, repeat, type Scenario, sample, sampleCount, type Trial } from './scenario.ts';
 
 const queued = { grows: 'queued jobs', size: 2_000 };

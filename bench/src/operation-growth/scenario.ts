@@ -1,5 +1,5 @@
 /** The interface of the growth benchmark's scenarios, and the helpers that they share. */
-import type { Client } from '@quorate/client';
+import type { Client } from 'quorate/client';
 
 /** One run of a scenario, on an empty store. */
 export interface Trial {

@@ -1,5 +1,5 @@
 /** Growth scenarios for keys, watches, leases and connections. */
-import { atomically, compare, op, type Watcher } from '@quorate/client';
+import { atomically, compare, op, type Watcher } from 'quorate/client';
 import { burst, fill, repeat, type Scenario, sample, type Trial } from './scenario.ts';
 
 const keys = { grows: 'keys', size: 5_000 };

@@ -1,7 +1,7 @@
 /** Breaks a CPU profile down by workspace package, third-party library and type of system call. */
 import { existsSync, readFileSync } from 'node:fs';
 import type { Profiler } from 'node:inspector';
-import { SourceMap, type SourceMapPayload } from 'node:module';
+import { fileURLToPath } from 'node:url';
 
 type ProfileNode = Profiler.ProfileNode;
 
@@ -37,21 +37,25 @@ function componentOf({ callFrame }: ProfileNode, caller: ProfileNode | undefined
   return scriptComponentOf(sourceOf(callFrame));
 }
 
-/** Source maps by bundle path. The value is undefined for a file without a map. */
-const maps = new Map<string, SourceMap | undefined>();
+/** Pairs of a module's first line and its path, by chunk. The build writes them into `dist`. */
+type ModuleLines = Readonly<Record<string, readonly (readonly [number, string])[]>>;
+
+const linesByDirectory = new Map<string, ModuleLines>();
 
 /** Returns the original source file of a call frame. */
-function sourceOf({ url, lineNumber, columnNumber }: ProfileNode['callFrame']): string {
-  if (!url.endsWith('.cjs')) return url;
-  if (!maps.has(url)) maps.set(url, mapOf(`${url}.map`));
-  const entry = maps.get(url)?.findEntry(lineNumber, columnNumber);
-  return entry !== undefined && 'originalSource' in entry
-    ? new URL(entry.originalSource, `file://${url}`).pathname
-    : url;
+function sourceOf({ url, lineNumber }: ProfileNode['callFrame']): string {
+  const [, directory, chunk] = /^(.*\/dist\/)(.*)$/.exec(url) ?? [];
+  if (directory === undefined || chunk === undefined) return url;
+  const library = /^libraries\/(.*)\.cjs$/.exec(chunk);
+  if (library !== null) return `node_modules/${library[1]}`;
+  if (!linesByDirectory.has(directory)) linesByDirectory.set(directory, moduleLinesIn(directory));
+  return linesByDirectory.get(directory)![chunk]?.findLast(([first]) => first <= lineNumber)?.[1] ?? url;
 }
 
-function mapOf(path: string): SourceMap | undefined {
-  return existsSync(path) ? new SourceMap(JSON.parse(readFileSync(path, 'utf8')) as SourceMapPayload) : undefined;
+/** `directory` is a URL for an ES module, and may be a path for CommonJS. */
+function moduleLinesIn(directory: string): ModuleLines {
+  const path = `${directory.startsWith('file:') ? fileURLToPath(directory) : directory}.module-lines.json`;
+  return existsSync(path) ? (JSON.parse(readFileSync(path, 'utf8')) as ModuleLines) : {};
 }
 
 function nativeComponentOf(callerUrl: string): string {

@@ -1,8 +1,8 @@
 /** One connection to a queue, with quorate or with BullMQ. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type * as client from '@quorate/client';
-import type * as recipe from '@quorate/recipes/queue';
+import type * as client from 'quorate/client';
+import type * as recipe from 'quorate/queue';
 
 export interface Target {
   readonly queue: string;
@@ -36,9 +36,9 @@ export function connect(target: Target): Promise<QueueConnection> {
 }
 
 async function connectQuorate({ queue: name, ports, keepCount }: Target, checkout: string): Promise<QueueConnection> {
-  const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(join(checkout, 'packages', path)).href);
-  const { Client } = await load<typeof client>('client/dist/index.js');
-  const { Queue } = await load<typeof recipe>('recipes/dist/queue.js');
+  const load = <Module>(path: string): Promise<Module> => import(pathToFileURL(join(checkout, 'dist', path)).href);
+  const { Client } = await load<typeof client>('client.js');
+  const { Queue } = await load<typeof recipe>('parts/queue.js');
   const db = new Client({ endpoints: ports.map((port) => `127.0.0.1:${port}`) });
   const queue = new Queue<JobData>(db, name, keepCount === undefined ? {} : { keepCompletedCount: keepCount });
   let worker: recipe.Worker<JobData> | undefined;

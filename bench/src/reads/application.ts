@@ -82,8 +82,8 @@ async function connect(store: Store): Promise<Database> {
     };
   }
   const load = (path: string): Promise<unknown> => import(pathToFileURL(`${store.library}/${path}`).href);
-  const { open } = (await load('quorate/dist/index.js')) as typeof import('quorate');
-  const recipe = (await load('recipes/dist/express-session.js')) as typeof import('@quorate/recipes/express-session');
+  const { open } = (await load('quorate.js')) as typeof import('quorate');
+  const recipe = (await load('parts/express-session.js')) as typeof import('quorate/express-session');
   const gauges = new Map<string, () => number>();
   const meter: Meter = { ...silentMeter, observedGauge: ({ name }, read) => void gauges.set(name, read) };
   // A member on its own thread accepts no meter.

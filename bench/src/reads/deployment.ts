@@ -59,8 +59,8 @@ export class Deployment {
       const stores = names.map(() => ({ redisPort: port }));
       return new Deployment(stores, directory, await startRedisServer(directory, port));
     }
-    const library = resolve(checkout, 'packages');
-    if (!existsSync(join(library, 'quorate', 'dist', 'index.js')))
+    const library = resolve(checkout, 'dist');
+    if (!existsSync(join(library, 'quorate.js')))
       throw new Error(`${checkout} is not a built checkout; run "npm run setup" there`);
     const members = Object.fromEntries(names.map((name, i) => [name, `http://127.0.0.1:${port + i}`]));
     const common = { cluster: { members }, ...(localReads ? { localReads } : {}), ...(thread ? { thread } : {}) };

@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { serversToCompare } from '../load/side-by-side.ts';
 import { type RestartableMember, startTrio } from '../servers/restartable-cluster.ts';

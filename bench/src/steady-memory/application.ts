@@ -1,8 +1,8 @@
 /** The application of the `steady-memory` benchmark. It runs until it is killed or a call fails. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client } from '@quorate/client';
-import { Queue } from '@quorate/recipes/queue';
-import { RateLimiter } from '@quorate/recipes/rate-limiter';
+import { Client } from 'quorate/client';
+import { Queue } from 'quorate/queue';
+import { RateLimiter } from 'quorate/rate-limiter';
 
 export type StoreAddress = { readonly endpoint: string } | { readonly dataDir: string; readonly thread: boolean };
 

@@ -5,5 +5,5 @@ if (major < 20 || (major === 20 && minor < 19)) {
   process.exit(1);
 }
 // Node.js 22.8 and newer. Other users can write to the default location, so it is not used.
-require('node:module').enableCompileCache?.(require('node:path').join(__dirname, '../dist/.compile-cache'));
-require('../dist/program.cjs').main();
+require('node:module').enableCompileCache?.(require('node:path').join(__dirname, '../../../dist/.compile-cache'));
+require('../../../dist/kvctl.cjs').main();

@@ -10,9 +10,8 @@ process.env.UV_THREADPOOL_SIZE ??= '8';
 
 // Node.js 22.8 and newer. Other users can write to the default location, so it is not used.
 const { enableCompileCache, flushCompileCache } = require('node:module');
-enableCompileCache?.(require('node:path').join(__dirname, '../dist/.compile-cache'));
-// The published package loads an ES module here instead.
-void Promise.resolve(require('../dist/program.cjs')).then(async (program) => {
+enableCompileCache?.(require('node:path').join(__dirname, '../../../dist/.compile-cache'));
+void import('../../../dist/kvd.js').then(async (program) => {
   const isServing = await program.main(process.argv.slice(2), process.env);
   if (!isServing) return;
   setTimeout(() => {

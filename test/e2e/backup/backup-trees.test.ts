@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SeededRandom } from '@quorate/base';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { afterAll, beforeAll, describe, test } from 'vitest';
 import { tryBackup } from '../../support/backup/etcd-after-restore.ts';
 import { etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';

@@ -2,8 +2,9 @@
  * Checks that kvctl prints the same as etcdctl for users, roles and permission errors, against both
  * servers.
  */
-import { Client } from '@quorate/client';
+
 import { Etcd3 } from 'etcd3';
+import { Client } from 'quorate/client';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { runEtcdctl } from '../../support/cli/etcdctl.ts';
 import { runKvctlHere } from '../../support/cli/kvctl.ts';

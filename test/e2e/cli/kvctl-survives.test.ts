@@ -3,7 +3,7 @@
  * member at least once. Watches must miss and repeat nothing, and locks must stay with their
  * holder.
  */
-import { Client, compare, op } from '@quorate/client';
+import { Client, compare, op } from 'quorate/client';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { CommandSession } from '../../support/cli/command-session.ts';
 import { KvdCluster, kvctlProgram, waitFor } from '../../support/servers/kvd-process.ts';

@@ -128,15 +128,12 @@ test('the examples compile as strict TypeScript', () => {
       'embedding.ts': [opening, ...embedded],
       ...Object.fromEntries(programs.map((program, i) => [`program-${i}.ts`, [program]])),
     };
-    // The recipes are subpaths of `quorate` when published, but a separate package in the
-    // workspace.
-    const inWorkspace = (code: string): string => code.replaceAll(/'quorate\/(?!client'|grpc')/g, "'@quorate/recipes/");
     for (const [file, [first, ...more]] of Object.entries(pages)) {
       const text = `${first!.code}${more.map(({ code }) => `{\n${code}}\n`).join('')}`;
-      writeFileSync(join(directory, file), inWorkspace(text));
+      writeFileSync(join(directory, file), text);
     }
     const partFiles = parts.map(({ code }, i) => {
-      writeFileSync(join(directory, `part-${i}.ts`), inWorkspace(`${choosing.code}${code}`));
+      writeFileSync(join(directory, `part-${i}.ts`), `${choosing.code}${code}`);
       return `part-${i}.ts`;
     });
     const options = '--noEmit --strict --skipLibCheck --module nodenext --target es2023 --lib es2023 --types node';

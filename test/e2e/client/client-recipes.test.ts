@@ -2,7 +2,7 @@
  * Tests locks, elections, transactional memory and mirrors while the leader of three members is
  * killed.
  */
-import { atomically, Client, Election, Mirror, Mutex, RpcError, Session } from '@quorate/client';
+import { atomically, Client, Election, Mirror, Mutex, RpcError, Session } from 'quorate/client';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { neutralEnvironment, runBytes } from '../../support/cli/byte-command.ts';
 import { leaderOf } from '../../support/cluster/storm.ts';

@@ -6,8 +6,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { needs } from '@quorate/base/testing';
-import { Client, CompactedError, LeaseLostError, op, type Watcher, type WatchOptions } from '@quorate/client';
-import { KvError } from '@quorate/proto';
+import { Client, CompactedError, KvError, LeaseLostError, op, type Watcher, type WatchOptions } from 'quorate/client';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { runModule } from '../../support/cli/kvctl.ts';
 import { root } from '../../support/root.ts';
@@ -229,7 +228,7 @@ describe('a program that closes its client', () => {
       const silentPort = await new Promise<number>((resolve) => {
         silent.listen(0, '127.0.0.1', () => resolve((silent.address() as { port: number }).port));
       });
-      const url = pathToFileURL(join(root, 'packages', 'client', 'dist', 'index.js')).href;
+      const url = pathToFileURL(join(root, 'dist', 'client.js')).href;
       const dead = '127.0.0.1:19999';
       const program = `
         import { Client } from ${JSON.stringify(url)};

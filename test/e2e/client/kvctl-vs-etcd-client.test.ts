@@ -1,7 +1,6 @@
 /** Tests the client library against a real etcd, including a restart. */
 import { createHash } from 'node:crypto';
-import { Client, compare, op, RpcError } from '@quorate/client';
-import { KvError } from '@quorate/proto';
+import { Client, compare, KvError, op, RpcError } from 'quorate/client';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../../support/servers/etcd-process.ts';
 

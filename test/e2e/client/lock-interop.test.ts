@@ -5,7 +5,7 @@
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Client, type HeldLock } from '@quorate/client';
+import { Client, type HeldLock } from 'quorate/client';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { runCommand } from '../../support/cli/kvctl.ts';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../../support/servers/etcd-process.ts';

@@ -2,9 +2,9 @@
 import { type ContextManager, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api';
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node';
 import { needs } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
-import { Queue } from '@quorate/recipes/queue';
 import { open, type Quorate } from 'quorate';
+import { Client } from 'quorate/client';
+import { Queue } from 'quorate/queue';
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 import { waitFor } from '../../support/servers/kvd-process.ts';
 import { releasedBuild } from '../../support/upgrades/released.ts';

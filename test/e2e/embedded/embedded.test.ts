@@ -112,7 +112,7 @@ const embedding = `
   await db.close();
   const { cache } = createRequire(process.cwd() + '/');
   console.log(Object.keys(cache).filter((path) => path.includes('grpc-js')).length + ' modules');
-  const { grpcTransport } = await import('@quorate/client');
+  const { grpcTransport } = await import('quorate/client');
   const { parseEndpoint } = await import('@quorate/client/internal');
   await grpcTransport()(parseEndpoint('localhost:1')).connect(1_000);
   console.log(Object.keys(cache).some((path) => path.includes('grpc-js')));

@@ -16,7 +16,7 @@ const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'quorate-machines-'));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-const quorate = fileURLToPath(new URL('../../../packages/quorate/dist/index.js', import.meta.url));
+const quorate = fileURLToPath(new URL('../../../dist/quorate.js', import.meta.url));
 
 /** Opens a member, tries a concurrent second open, reopens it, and prints the results. */
 const embedding = `

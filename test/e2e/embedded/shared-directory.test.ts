@@ -5,8 +5,8 @@ import { chmodSync, chownSync, lstatSync, mkdtempSync, readdirSync, rmSync } fro
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
-import { Queue } from '@quorate/recipes/queue';
 import { open, type Quorate } from 'quorate';
+import { Queue } from 'quorate/queue';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { runKvctl, runModule } from '../../support/cli/kvctl.ts';
 import { SharedDirScenario } from '../../support/embedded/shared-dir-scenario.ts';

@@ -128,7 +128,7 @@ async function logTail(
   flags: readonly string[],
   observed: (text: string, pid: number) => void = () => {},
 ): Promise<[number | null, string]> {
-  const quick = ['packages/kvd/bin/kvd.js', '--heartbeat-interval', '10', '--election-timeout', '100'];
+  const quick = ['dist/bin/kvd.cjs', '--heartbeat-interval', '10', '--election-timeout', '100'];
   const child = inContainer(`${setUp} exec "$0" "$@"`, [...quick, ...flags]);
   let text = '';
   for (const stream of [child.stdout!, child.stderr!]) {

@@ -15,7 +15,7 @@ import { root } from '../../support/root.ts';
 import { KvdCluster, type KvdProcess, waitFor } from '../../support/servers/kvd-process.ts';
 import { otherNodes } from '../../support/vitest/process-pool.ts';
 
-const kvdProgram = join(root, 'packages', 'kvd', 'bin', 'kvd.js');
+const kvdProgram = join(root, 'dist', 'bin', 'kvd.cjs');
 
 const clusters: KvdCluster[] = [];
 let directory: string;

@@ -9,7 +9,7 @@ import { connect } from 'node:http2';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findProgram, needs } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { runKvctlHere } from '../../support/cli/kvctl.ts';
 import { freePorts } from '../../support/ports.ts';

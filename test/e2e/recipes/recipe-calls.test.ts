@@ -1,14 +1,14 @@
 /** How recipes treat their callers: async context, argument ownership, and use as callbacks. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { promisify } from 'node:util';
-import { Cache } from '@quorate/recipes/cache';
-import { SessionStore as ExpressStore } from '@quorate/recipes/express-session';
-import { SessionStore } from '@quorate/recipes/fastify-session';
-import { type Job, type JobHandler, Queue } from '@quorate/recipes/queue';
-import { RateLimiter } from '@quorate/recipes/rate-limiter';
-import { type Run, schedule } from '@quorate/recipes/scheduler';
-import { quorateDriver } from '@quorate/recipes/unstorage';
 import { Client, compare, open, type ValueSpace } from 'quorate';
+import { Cache } from 'quorate/cache';
+import { SessionStore as ExpressStore } from 'quorate/express-session';
+import { SessionStore } from 'quorate/fastify-session';
+import { type Job, type JobHandler, Queue } from 'quorate/queue';
+import { RateLimiter } from 'quorate/rate-limiter';
+import { type Run, schedule } from 'quorate/scheduler';
+import { quorateDriver } from 'quorate/unstorage';
 import { afterAll, describe, expect, test } from 'vitest';
 import { runModule } from '../../support/cli/kvctl.ts';
 

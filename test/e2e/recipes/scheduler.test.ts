@@ -1,8 +1,8 @@
 /** Tests schedules with several participants, on a member with a test clock. */
 import { once } from 'node:events';
-import { Queue } from '@quorate/recipes/queue';
-import { type Run, type ScheduleOptions, schedule } from '@quorate/recipes/scheduler';
 import { op, open, TestClock } from 'quorate';
+import { Queue } from 'quorate/queue';
+import { type Run, type ScheduleOptions, schedule } from 'quorate/scheduler';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { waitFor } from '../../support/servers/kvd-process.ts';
 

@@ -26,7 +26,7 @@ const watched = {
 
 /** This client must keep its password to renew its tokens. */
 const program = `
-  import { Client } from '@quorate/client';
+  import { Client } from 'quorate/client';
   const { env } = process;
   const as = (name) => new Client({ endpoints: [env.ENDPOINT], username: 'root', password: env[name] });
   globalThis.clients = [as('RIGHT'), as('WRONG')];

@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { httpRequest } from '../../support/clients/http-request.ts';
 import { enableUsers } from '../../support/security/users.ts';

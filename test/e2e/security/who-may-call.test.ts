@@ -2,7 +2,7 @@
  * Checks the permissions of every method of the API for every kind of caller: through gRPC, through
  * the JSON gateway, in an embedded member, and on a real etcd.
  */
-import { Client } from '@quorate/client';
+
 import {
   type AnyMethod,
   Compare,
@@ -16,6 +16,7 @@ import {
   WatchCreateRequest,
 } from '@quorate/proto';
 import { open } from 'quorate';
+import { Client } from 'quorate/client';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import {
   type AnyCall,

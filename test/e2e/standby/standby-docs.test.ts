@@ -5,9 +5,8 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
-import { StandbyAdmin, standbyDefaults } from '@quorate/standby';
 import { settingEntries } from '@quorate/standby/runner';
+import { Client, StandbyAdmin, standbyDefaults } from 'quorate/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { commandPath } from '../../support/cli/command-path.ts';
 import { freePorts } from '../../support/ports.ts';

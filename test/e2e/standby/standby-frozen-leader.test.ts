@@ -5,8 +5,7 @@
  * still active, so no successor may start until their program has stopped.
  */
 import { scaled } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
-import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
+import { Client, StandbyAdmin, StandbyGroup } from 'quorate/client';
 import { expect, test } from 'vitest';
 import { leaderOf } from '../../support/cluster/storm.ts';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../../support/servers/etcd-process.ts';

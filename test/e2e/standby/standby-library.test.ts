@@ -8,8 +8,7 @@ import { dirname } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
-import { StandbyAdmin } from '@quorate/standby';
+import { Client, StandbyAdmin } from 'quorate/client';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds } from '../../support/servers/etcd-process.ts';
 import { KvdCluster, waitFor } from '../../support/servers/kvd-process.ts';
@@ -19,8 +18,8 @@ const oracle = installedEtcds().at(-1);
 
 /** Writes its token to a key while it is active, and prints when it becomes active or is fenced. */
 const program = `
-import { Client, op } from '@quorate/client';
-import { StandbyGroup } from '@quorate/standby';
+import { Client, op } from 'quorate/client';
+import { StandbyGroup } from 'quorate/client';
 const [endpoints, name] = process.argv.slice(1);
 const client = new Client({ endpoints: endpoints.split(','), username: 'reporter', password: 'secret' });
 const group = new StandbyGroup(client, 'reports', {

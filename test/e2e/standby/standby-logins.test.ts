@@ -4,8 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { needs } from '@quorate/base/testing';
-import { type Auth, Client } from '@quorate/client';
-import { StandbyAdmin, StandbyMember } from '@quorate/standby';
+import { type Auth, Client, StandbyAdmin, StandbyMember } from 'quorate/client';
 import { afterAll, describe, expect, test } from 'vitest';
 import { runKvctlHere } from '../../support/cli/kvctl.ts';
 import { CuttableProxy } from '../../support/network/cuttable-proxy.ts';

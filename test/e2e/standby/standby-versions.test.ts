@@ -1,7 +1,6 @@
 /** A standby group with members of version 0.5.0 and the current version. */
 import { needs } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
-import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
+import { Client, StandbyAdmin, StandbyGroup } from 'quorate/client';
 import { expect, test } from 'vitest';
 import { calm, KvdCluster, waitFor } from '../../support/servers/kvd-process.ts';
 import { releasedLibrary } from '../../support/upgrades/released.ts';

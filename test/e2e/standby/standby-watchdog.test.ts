@@ -6,8 +6,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
-import { Client } from '@quorate/client';
-import { StandbyAdmin } from '@quorate/standby';
+import { Client, StandbyAdmin } from 'quorate/client';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { calm, KvdCluster, waitFor } from '../../support/servers/kvd-process.ts';
 import { type ProgramStart, RunnerProcess, startsIn } from '../../support/standby/standby-runners.ts';

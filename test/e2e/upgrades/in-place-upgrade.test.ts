@@ -25,7 +25,7 @@ test('a 0.12.0 handle with `shared` and `thread` takes over after its files were
   const values = Array.from({ length: 40 }, (_, i) => String(i).padEnd(100_000, '.'));
   for (const [i, value] of values.entries()) await owner.text.put(`key/${100 + i}`, value);
 
-  const current = pathToFileURL(join(root, 'packages', 'quorate', 'dist', 'member-thread.js'));
+  const current = pathToFileURL(join(root, 'dist', 'member-thread.js'));
   writeFileSync(join(installed, 'dist', 'member-thread.js'), `import '${current}';`);
   await owner.close();
 

@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { SeededRandom } from '@quorate/base';
-import { Client, op } from '@quorate/client';
+import { Client, op } from 'quorate/client';
 import { expect } from 'vitest';
 import { runCommand } from '../cli/kvctl.ts';
 import { type EtcdInstallation, EtcdProcess } from '../servers/etcd-process.ts';

@@ -3,7 +3,7 @@
  * caused and the time until it is healthy. Works with both kvd and etcd.
  */
 import { formatId } from '@quorate/base';
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import { RawClient } from '../clients/raw-client.ts';
 import { isHealthy } from '../launcher.ts';
 import type { EtcdProcess } from '../servers/etcd-process.ts';

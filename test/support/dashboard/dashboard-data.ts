@@ -1,9 +1,10 @@
 /**
  * Sample data for the dashboard: keys, locks, an election, standby groups, queues and schedules.
  */
-import { Queue } from '@quorate/recipes/queue';
-import { schedule } from '@quorate/recipes/scheduler';
+
 import { Client, Election, Mutex, Session, StandbyGroup } from 'quorate/client';
+import { Queue } from 'quorate/queue';
+import { schedule } from 'quorate/scheduler';
 import { vi } from 'vitest';
 
 export const markup = '<img src=x onerror="document.title=1"><script>document.title = 2</script>';

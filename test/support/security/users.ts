@@ -1,5 +1,5 @@
 /** Creates users for tests with authentication. Each user's password is its name. */
-import { type Access, Client } from '@quorate/client';
+import { type Access, Client } from 'quorate/client';
 
 export interface TestUser {
   readonly name: string;

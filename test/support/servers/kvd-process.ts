@@ -10,8 +10,8 @@ import { root } from '../root.ts';
 
 export { waitFor } from '../launcher.ts';
 
-export const kvdProgram: string = join(root, 'packages', 'kvd', 'bin', 'kvd.js');
-export const kvctlProgram: string = join(root, 'packages', 'kvctl', 'bin', 'kvctl.js');
+export const kvdProgram: string = join(root, 'dist', 'bin', 'kvd.cjs');
+export const kvctlProgram: string = join(root, 'dist', 'bin', 'kvctl.cjs');
 /** The programs that can run a member of a {@link KvdCluster}, by name. */
 export const memberPrograms: Readonly<Record<string, string>> = {
   kvd: kvdProgram,

@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, CompactedError, compare, Election, EventType, op, Session } from '@quorate/client';
-import { publish, subscribe } from '@quorate/recipes/pubsub';
-import { Queue } from '@quorate/recipes/queue';
-import type { SimulateOptions } from '@quorate/sim';
+import { type Client, CompactedError, compare, Election, EventType, op, Session } from 'quorate/client';
+import { publish, subscribe } from 'quorate/pubsub';
+import { Queue } from 'quorate/queue';
+import type { SimulateOptions } from 'quorate/testing';
 
 type Scenario = SimulateOptions<unknown, boolean>;
 

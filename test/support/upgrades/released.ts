@@ -38,8 +38,8 @@ export async function releasedLibrary(commit: string): Promise<Library | undefin
 }
 
 /** Returns the `open` function of the library as of `commit`. */
-export async function releasedOpen(commit: string): Promise<Library['open'] | undefined> {
-  return (await releasedLibrary(commit))?.open;
+export async function releasedOpen<Open = Library['open']>(commit: string): Promise<Open | undefined> {
+  return (await releasedLibrary(commit))?.open as Open | undefined;
 }
 
 /** A complete build of an earlier commit. */

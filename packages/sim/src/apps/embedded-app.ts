@@ -11,7 +11,7 @@ import {
   type Platform,
   type Quorate,
   type Storage,
-} from 'quorate/internal';
+} from '@quorate/quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import { chance, logUniform } from '../cluster/random.ts';
 import { isInjected } from '../cluster/sim-disk.ts';

@@ -3,8 +3,8 @@
  * process that holds the lock, and stops with it.
  */
 import { type Clock, type Random, sleep } from '@quorate/base';
+import type { DirectorySocket } from '@quorate/quorate/internal';
 import type { ServiceMethod } from '@quorate/rpc';
-import type { DirectorySocket } from 'quorate/internal';
 import { SimProcess } from '../cluster/process.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';

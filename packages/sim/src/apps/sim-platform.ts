@@ -5,8 +5,8 @@
 import type { Clock, Random } from '@quorate/base';
 import { parseEndpoint } from '@quorate/client/internal';
 import { fleetKeepalive } from '@quorate/fleet';
+import { type MemberSetup, type Platform, type Storage, standaloneTransport } from '@quorate/quorate/internal';
 import { type Member, memberDefaults } from '@quorate/server';
-import { type MemberSetup, type Platform, type Storage, standaloneTransport } from 'quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import { originOf } from '../cluster/sim-network.ts';

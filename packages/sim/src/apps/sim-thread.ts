@@ -1,5 +1,5 @@
 /** The thread of a member: the production code on both ends of a simulated message port. */
-import { type Batch, hostReplica, type Platform, type StartThread } from 'quorate/internal';
+import { type Batch, hostReplica, type Platform, type StartThread } from '@quorate/quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import { Pipe } from './pipe.ts';
 import type { Host } from './sim-platform.ts';

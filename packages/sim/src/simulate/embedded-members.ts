@@ -2,7 +2,7 @@
  * The members of a run with the option `embedded`. A spawned process opens one of their data
  * directories. While no process uses a directory, an idle one does, so that the test has a cluster.
  */
-import type { Quorate } from 'quorate/internal';
+import type { Quorate } from '@quorate/quorate/internal';
 import { EmbeddedApp } from '../apps/embedded-app.ts';
 import type { AppContext, AppOptions, Direction } from '../apps/sim-app.ts';
 import { appsOf } from '../apps/sim-apps.ts';

@@ -2,7 +2,7 @@
 import { inspect } from 'node:util';
 import type { Client } from '@quorate/client';
 import { type OptionTable, parseStrictOptions } from '@quorate/client/internal';
-import type { Quorate } from 'quorate/internal';
+import type { Quorate } from '@quorate/quorate/internal';
 
 /** A kind of fault. Those that start with `process` or `connection` hit spawned processes. */
 export type FaultKind =

@@ -6,7 +6,7 @@ import { sleep } from '@quorate/base';
 import { KvError, LiveMap, op, RpcError, StatusCode } from '@quorate/client';
 import { Calls } from '@quorate/client/internal';
 import { type RequestOp, services, type TxnRequest } from '@quorate/proto';
-import { SharedReplica } from 'quorate/internal';
+import { SharedReplica } from '@quorate/quorate/internal';
 import { afterEach, expect, test, vi } from 'vitest';
 import { HostClock } from '../cluster/host-clock.ts';
 import { breakWatches, often, type Saboteur, unreported } from './testing/sabotage.ts';

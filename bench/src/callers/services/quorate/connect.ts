@@ -1,7 +1,7 @@
 /** Opens an embedded member if `MEMBER` is set, or else connects to kvd on the ports in `PORTS`. */
 import { env } from 'node:process';
-import { Client } from '@quorate/client';
 import { open, type Quorate } from 'quorate';
+import { Client } from 'quorate/client';
 
 const { PORTS = '', MEMBER } = env;
 

@@ -1,5 +1,5 @@
 /** A rate limiter built on quorate's `RateLimiter`. */
-import { RateLimiter } from '@quorate/recipes/rate-limiter';
+import { RateLimiter } from 'quorate/rate-limiter';
 import { limit } from '../service.ts';
 import { db } from './connect.ts';
 

@@ -1,5 +1,5 @@
 /** A job queue built on quorate's `Queue`. */
-import { Queue, type Worker } from '@quorate/recipes/queue';
+import { Queue, type Worker } from 'quorate/queue';
 import { db } from './connect.ts';
 
 const jobs = new Queue(db, 'jobs');

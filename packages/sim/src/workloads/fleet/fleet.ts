@@ -4,7 +4,7 @@
  * passes one of {@link Fleet.snapshots} to {@link Fleet.create}.
  */
 import type { Random } from '@quorate/base';
-import type { ClusterOptions } from 'quorate/internal';
+import type { ClusterOptions } from '@quorate/quorate/internal';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
 import { Volume } from '../../cluster/volume.ts';

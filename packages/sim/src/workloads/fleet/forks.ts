@@ -4,7 +4,7 @@
  */
 import type { LiveMap } from '@quorate/client';
 import { standalonePeerUrl, startMember } from '@quorate/formation';
-import { standaloneTransport } from 'quorate/internal';
+import { standaloneTransport } from '@quorate/quorate/internal';
 import { assertNoViolations } from '../../cluster/sim-cluster.ts';
 import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
 import { Volume } from '../../cluster/volume.ts';

@@ -2,8 +2,8 @@
 import type { CrashPointName } from '@quorate/base';
 import { StoreReplacedError } from '@quorate/client';
 import { standalonePeerUrl, startMember } from '@quorate/formation';
+import { standaloneTransport } from '@quorate/quorate/internal';
 import type { MemberConfig } from '@quorate/server';
-import { standaloneTransport } from 'quorate/internal';
 import { expect, test, vi } from 'vitest';
 import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
 import { contextOf } from '../testing/sabotage.ts';

@@ -5,8 +5,8 @@
  */
 import { readConsistentIndex } from '@quorate/apply';
 import { ClosedError } from '@quorate/client';
+import type { ClusterOptions } from '@quorate/quorate/internal';
 import { type Member, StartError, storeName } from '@quorate/server';
-import type { ClusterOptions } from 'quorate/internal';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { Volume } from '../../cluster/volume.ts';
 import { AppHost, type Site } from '../topology/app-host.ts';

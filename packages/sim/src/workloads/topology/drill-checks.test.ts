@@ -1,7 +1,7 @@
 /** Feeds violations to the checks of the takeover drills. */
 import { RpcError } from '@quorate/client';
 import { Status } from '@quorate/proto';
-import type { Quorate } from 'quorate/internal';
+import type { Quorate } from '@quorate/quorate/internal';
 import { afterEach, expect, test, vi } from 'vitest';
 import { appsOf } from '../../apps/sim-apps.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';

@@ -2,7 +2,7 @@
  * The application of the embedded topologies, whose handles run the code of the workloads. A
  * supervisor restarts it after it crashes or shuts down.
  */
-import type { ClusterOptions, Quorate } from 'quorate/internal';
+import type { ClusterOptions, Quorate } from '@quorate/quorate/internal';
 import { EmbeddedApp } from '../../apps/embedded-app.ts';
 import type { AppContext, Direction } from '../../apps/sim-app.ts';
 import type { Host } from '../../apps/sim-platform.ts';
