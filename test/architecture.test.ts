@@ -190,6 +190,30 @@ describe('packages', () => {
   });
 });
 
+test('end-to-end tests run the published package, unless they need a seam that it lacks', () => {
+  const exceptions = {
+    'test/e2e/client/exactly-once.test.ts': 'gives the lossy client a transport from the same bundle',
+    'test/support/cli/kvctl.ts': 'runs kvctl in process, because spawning it for each command is too slow',
+    'test/support/clients/lossy-client.ts': 'wraps the default transport, which is not exported',
+    'test/support/embedded/embedded-long-run.ts': 'runs a member on an accelerated clock',
+    'test/support/storage/store-corruption.ts': 'opens corrupt copies of a store without a server',
+  };
+  const productImport = /(?:from |import\()'(?:@quorate\/(?:(?:client|sim|standby)'|quorate|recipes)|kvctl'|kvd')/;
+  const workspaceBundle = /packages[/', ]+\w+[/', ]+dist\b/;
+  const users = ['crash', 'differential', 'e2e', 'faults', 'soak', 'support']
+    .flatMap((folder) =>
+      readdirSync(join(root, 'test', folder), { recursive: true, encoding: 'utf8' }).map(
+        (file) => `test/${folder}/${file}`,
+      ),
+    )
+    .filter((path) => /\.(?:ts|mjs|sh|bash)$/.test(path))
+    .filter((path) => {
+      const text = readFileSync(join(root, path), 'utf8');
+      return productImport.test(text) || workspaceBundle.test(text);
+    });
+  expect(users.sort()).toEqual(Object.keys(exceptions));
+});
+
 describe('import cycles', () => {
   test.each(packageNames)('%s has none between files or folders', (name) => {
     expect(cyclesOf(importGraph(join(root, 'packages', name, 'src')))).toEqual([]);

@@ -4,7 +4,7 @@
 . "${0%/*}/lib.bash"
 three --max-txn-ops 1000
 js "$all" <<'JS'
-import { Client, op } from '@quorate/client';
+import { Client, op } from 'quorate/client';
 const client = new Client({ endpoints: process.argv[2].split(',') });
 /** Retries until the call succeeds, because calls can time out under load. */
 const insist = (call) => call().catch(() => insist(call));

@@ -131,7 +131,7 @@ serves() {
 # fill BYTES COUNT: puts COUNT values of BYTES bytes to $endpoints, stopping at the first error.
 fill() {
 	js "$endpoints" "$@" <<-'JS'
-		import { Client } from '@quorate/client';
+		import { Client } from 'quorate/client';
 		const [endpoint, bytes, count] = process.argv.slice(2);
 		const client = new Client({ endpoints: [endpoint] });
 		const value = 'x'.repeat(Number(bytes));
@@ -145,7 +145,7 @@ fill() {
 # find_leader: sets $leader, the position of the leader in $pids, and $term.
 find_leader() {
 	read -r leader term < <(js "$all" <<-'JS'
-		import { Client } from '@quorate/client';
+		import { Client } from 'quorate/client';
 		const endpoints = process.argv[2].split(',');
 		const client = new Client({ endpoints });
 		const states = await Promise.all(endpoints.map((one) => client.maintenance.status(one, { timeoutMs: 5000 })));

@@ -5,7 +5,7 @@
 # Commit quickly, so that each stream reads a different state.
 one --backend-batch-interval 5ms
 js <<'JS'
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 import grpc from '@grpc/grpc-js';
 const client = new Client({ endpoints: ['127.0.0.1:23000'] });
 const end = (text) => {

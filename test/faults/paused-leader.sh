@@ -6,7 +6,7 @@ three
 find_leader
 before=$term
 js "$all" <<'JS' &
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 const client = new Client({ endpoints: process.argv[2].split(',') });
 const value = 'x'.repeat(300);
 // 300 writes/s and 200 reads/s.

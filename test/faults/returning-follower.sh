@@ -13,7 +13,7 @@ fill 2000 300
 
 # 200 reads/s.
 js "$endpoints" <<'JS' &
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 const client = new Client({ endpoints: [process.argv[2]] });
 const read = () => client.kv.get('k1').catch(() => {});
 setInterval(() => Array.from({ length: 10 }, read), 50);

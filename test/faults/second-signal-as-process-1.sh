@@ -5,7 +5,7 @@
 wrap=("${process1[@]}")
 one
 js "$(child "$pid")" <<'JS'
-import { Client } from '@quorate/client';
+import { Client } from 'quorate/client';
 const client = new Client({ endpoints: ['127.0.0.1:23000'] });
 const watcher = client.watch('a');
 watcher.next().catch(() => {});

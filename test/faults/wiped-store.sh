@@ -4,7 +4,7 @@
 . "${0%/*}/lib.bash"
 one
 js >"$dir/told" <<-'JS' &
-	import { Client } from '@quorate/client';
+	import { Client } from 'quorate/client';
 	const client = new Client({ endpoints: ['127.0.0.1:23000'] });
 	for (let i = 0; i < 20; i++) await client.text.put('setting/color', 'red');
 	const watch = client.watch('setting/color');
