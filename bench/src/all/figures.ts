@@ -7,6 +7,7 @@ import type { MemoryRow } from '../memory/report.ts';
 import type { OneMemberRow } from '../one-member/report.ts';
 import type { OperationGrowthRow } from '../operation-growth/report.ts';
 import type { PauseRow } from '../pauses/report.ts';
+import type { QueueWorkersRow } from '../queue-workers/report.ts';
 import type { ReadsRow } from '../reads/report.ts';
 import type { Restart } from '../restarts/report.ts';
 import type { SteadyMemoryRow } from '../steady-memory/report.ts';
@@ -17,6 +18,7 @@ import type { Probe } from './probe.ts';
 export interface StepRows {
   readonly 'one-member': OneMemberRow;
   readonly callers: CallersRow;
+  readonly 'queue-workers': QueueWorkersRow;
   readonly busy: BusyRow;
   readonly memory: MemoryRow;
   readonly 'steady-memory': SteadyMemoryRow;

@@ -1,5 +1,5 @@
 /**
- * Measures every published figure on one commit, in about 22 minutes, and writes the results to
+ * Measures every published figure on one commit, in about 25 minutes, and writes the results to
  * docs/internals/figures/figures.json and to the tables of the README and the documentation.
  *
  *   npm run bench -- all [--resume] [--steps callers,restarts] [--repeats 2] [--smoke]
@@ -19,15 +19,15 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { choose } from '../common/choose.ts';
-import { currentCommit, describeHardware, resultsDirectory } from '../common/results.ts';
+import { currentCommit, describeHardware, resultsDirectory, root } from '../common/results.ts';
 import { generatorOf } from '../generator/go-generator.ts';
 import { loadSqlite } from '../one-member/stores.ts';
-import { findRedis } from '../servers/clusters.ts';
-import { type Kind, programOf, root } from '../servers/servers.ts';
+import { type Kind, versionOf } from '../servers/programs.ts';
+import { findRedis } from '../servers/redis.ts';
 import { baselineOf, keepSteadier, stepsToRepeat } from './drift.ts';
 import { type Figures, type Measurement, type Origin, reusableSteps, type StepName } from './figures.ts';
 import { othersShare, readTicks } from './host-load.ts';
-import { formatProbes, writePages } from './page.ts';
+import { writePages } from './page.ts';
 import { probeHost } from './probe.ts';
 import { runBenchmark } from './run-benchmark.ts';
 import { steps } from './steps.ts';
@@ -84,10 +84,10 @@ if (missing.length > 0) {
 function describeOrigin(): Origin {
   const redis = findRedis();
   if (redis === undefined) throw new Error('the benchmarks need redis-server: apt-get install redis-server');
-  const versionOf = (kind: Kind): string => programOf(kind).version.split(' ').at(-1)!;
+  const numberOf = (kind: Kind): string => versionOf(kind).split(' ').at(-1)!;
   const versions = {
-    kvd: versionOf('kvd'),
-    etcd: versionOf('etcd'),
+    kvd: numberOf('kvd'),
+    etcd: numberOf('etcd'),
     redis: redis.version,
     node: process.versions.node,
   };
@@ -120,7 +120,8 @@ async function measure(name: StepName): Promise<Measurement | undefined> {
   const durationSeconds = Math.round((performance.now() - startedMs) / 1_000);
   const share = othersShare(ticksBefore, readTicks());
   probes.push(probeHost());
-  const [cpu, sync] = formatProbes(probes);
+  const cpu = probes.map(({ cpuMs }) => cpuMs.toFixed(0)).join(' → ');
+  const sync = probes.map(({ syncMs }) => syncMs.toFixed(2)).join(' → ');
   process.stderr.write(
     `step ${name}: ${durationSeconds} s, ${Math.round(share * 100)}% of the CPU used by others, ` +
       `CPU probe ${cpu} ms, sync probe ${sync} ms\n`,

@@ -17,38 +17,34 @@ test('publishes each table exactly once', () => {
   expect(markers.map(([, name]) => name).sort()).toEqual([...markerNames].sort());
 });
 
-test('shows latencies for one caller, rates for many, and memory in the README', () => {
-  const result = { perSecond: 21_000.4, p50Ms: 0.456, p99Ms: 12, cpuMicros: 30, residentBytes: 250e6 };
-  const results = { 'embedded-1': result, client: result };
-  const callers = step({ rows: (['put-1', 'put-100', 'limiter'] as const).map((workload) => ({ workload, results })) });
-  const page = withTables('before\n<!-- headline -->\nstale\n<!-- /headline -->\nafter', { callers });
-  expect(page.split('\n').filter(Boolean)).toEqual([
+test('replaces only the text between the markers', () => {
+  const load = step({ commands: ['load --cold', 'load --tls'] });
+  expect(
+    withTables('before\n<!-- commands -->\nstale\n<!-- /commands -->\nafter', { load }).split('\n').filter(Boolean),
+  ).toEqual([
     'before',
-    '<!-- headline -->',
-    '| load | embedded | client and `kvd` | etcd | Redis |',
-    '| --- | --- | --- | --- | --- |',
-    '| put, one caller | – | 0.46 ms | – | – |',
-    '| put, 100 callers | – | 21,000/s | – | – |',
-    '| memory per replica | – | 250 MB | – | – |',
-    '<!-- /headline -->',
+    '<!-- commands -->',
+    '```sh',
+    'npm run bench -- load --cold',
+    'npm run bench -- load --tls',
+    '```',
+    '<!-- /commands -->',
     'after',
   ]);
 });
 
-test('marks the tables of a step that drifted, and lists its probes and attempts', () => {
+test('marks the tables of a step that drifted', () => {
   const [usual, slow] = [
     { cpuMs: 40, syncMs: 0.5 },
     { cpuMs: 160, syncMs: 0.5 },
   ];
-  const steady = step({ commands: ['steady'], probes: [usual, usual] });
-  const drifted = step({ commands: ['drifted'], probes: [usual, slow] });
-  const figures = { load: steady, pauses: { ...drifted, discarded: [drifted] } };
+  const steady = step({ probes: [usual, usual] });
+  const drifted = step({ probes: [usual, slow] });
+  const figures = { load: steady, 'go-client': drifted };
   const tableOf = (name: string): string => withTables(`<!-- ${name} -->\n<!-- /${name} -->`, figures);
   expect(tableOf('load')).not.toContain('drifted');
-  expect(tableOf('pauses')).toContain("The host's speed drifted during this measurement");
-  expect(tableOf('commands')).toContain(
-    '| `steady` | 1.0 | 40 → 40 | 0.50 → 0.50 | 1 |\n| `drifted` | 1.0 | 40 → 160 | 0.50 → 0.50 | 2, drifted |',
-  );
+  expect(tableOf('go-client')).toContain("The host's speed drifted during this measurement");
+  expect(tableOf('headline')).toContain("The host's speed drifted during this measurement");
 });
 
 test('rejects results from more than one commit', () => {

@@ -4,22 +4,22 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { formatBusy, formatBusyHeadline } from '../busy/report.ts';
-import { formatCallers, formatHeadline } from '../callers/report.ts';
-import { markdownTable } from '../common/report.ts';
+import { formatBusy } from '../busy/report.ts';
+import { formatCallers } from '../callers/report.ts';
+import { root } from '../common/results.ts';
 import { formatGoClient } from '../go-client/report.ts';
 import { formatLoadSummary } from '../load/report.ts';
 import { formatMemory } from '../memory/report.ts';
 import { formatOneMember } from '../one-member/report.ts';
 import { formatOperationGrowth } from '../operation-growth/report.ts';
 import { formatPausesSummary } from '../pauses/report.ts';
+import { formatQueueWorkers } from '../queue-workers/report.ts';
 import { formatReads } from '../reads/report.ts';
 import { formatRestarts } from '../restarts/report.ts';
-import { root } from '../servers/servers.ts';
 import { formatSteadyMemory } from '../steady-memory/report.ts';
 import { baselineOf, hasDrifted } from './drift.ts';
 import { checkOneOrigin, type Figures, type Measurement, type StepName, type StepRows } from './figures.ts';
-import type { Probe } from './probe.ts';
+import { formatHeadline, headlineSteps } from './headline.ts';
 
 /** The results file and the pages that contain tables, relative to the repository root. */
 export const figuresPath = 'docs/internals/figures/figures.json';
@@ -31,11 +31,10 @@ const notMeasured = 'Not measured yet: run `npm run bench -- all`.';
 const driftNote = "The host's speed drifted during this measurement, so do not compare it with other tables.";
 
 const generators: Readonly<Record<string, Generator>> = {
-  headline: tableOf('callers', formatHeadline),
-  'headline-one-member': tableOf('one-member', (rows) => formatOneMember(rows, ['quorate', 'thread', 'sqlite'])),
-  'headline-busy': tableOf('busy', ([row]) => formatBusyHeadline(row!)),
+  headline: (figures) => withDriftNote(formatHeadline(figures), figures, headlineSteps),
   'one-member': tableOf('one-member', formatOneMember),
   callers: tableOf('callers', formatCallers),
+  'queue-workers': tableOf('queue-workers', formatQueueWorkers),
   busy: tableOf('busy', ([row]) => formatBusy(row!)),
   memory: tableOf('memory', formatMemory),
   'steady-memory': tableOf('steady-memory', formatSteadyMemory),
@@ -46,7 +45,7 @@ const generators: Readonly<Record<string, Generator>> = {
   load: tableOf('load', formatLoadSummary),
   pauses: tableOf('pauses', formatPausesSummary),
   conditions,
-  commands: commandsTable,
+  commands,
 };
 
 export const markerNames: readonly string[] = Object.keys(generators);
@@ -74,21 +73,17 @@ export function writePages(figures: Figures, directory: string): void {
   }
 }
 
-/** Formats the CPU times and the sync times of a step's probes, in milliseconds. */
-export function formatProbes(probes: readonly Probe[]): [cpu: string, sync: string] {
-  return [
-    probes.map(({ cpuMs }) => cpuMs.toFixed(0)).join(' → '),
-    probes.map(({ syncMs }) => syncMs.toFixed(2)).join(' → '),
-  ];
-}
-
 function tableOf<Name extends StepName>(step: Name, format: (rows: readonly StepRows[Name][]) => string): Generator {
   return (figures) => {
     const measurement: Measurement<StepRows[Name]> | undefined = figures[step];
-    if (measurement === undefined) return notMeasured;
-    const table = format(measurement.rows);
-    return hasDrifted(measurement, baselineOf(figures)) ? `${table}\n\n${driftNote}` : table;
+    return measurement === undefined ? notMeasured : withDriftNote(format(measurement.rows), figures, [step]);
   };
+}
+
+function withDriftNote(table: string, figures: Figures, steps: readonly StepName[]): string {
+  const baseline = baselineOf(figures);
+  const isDrifted = steps.some((step) => figures[step] !== undefined && hasDrifted(figures[step], baseline));
+  return isDrifted ? `${table}\n\n${driftNote}` : table;
 }
 
 function conditions(figures: Figures): string {
@@ -101,14 +96,9 @@ function conditions(figures: Figures): string {
   );
 }
 
-function commandsTable(figures: Figures): string {
-  const baseline = baselineOf(figures);
-  const lines = Object.values<Measurement>(figures).map((step) => [
-    step.commands.map((command) => `\`${command}\``).join(' and '),
-    (step.durationSeconds / 60).toFixed(1),
-    ...formatProbes(step.probes),
-    `${1 + step.discarded.length}${hasDrifted(step, baseline) ? ', drifted' : ''}`,
-  ]);
-  const head = ['arguments of `npm run bench`', 'minutes', 'CPU probe (ms)', 'sync probe (ms)', 'attempts'];
-  return lines.length === 0 ? notMeasured : markdownTable(head, lines);
+function commands(figures: Figures): string {
+  const lines = Object.values<Measurement>(figures).flatMap((step) => step.commands);
+  return lines.length === 0
+    ? notMeasured
+    : ['```sh', ...lines.map((line) => `npm run bench -- ${line}`), '```'].join('\n');
 }

@@ -15,6 +15,11 @@ export const steps: Readonly<Record<StepName, Step>> = {
     smoke: '--keys 10000 --rounds 1 --seconds 0.1 --warm-up 0.1',
   },
   callers: { commands: ['callers --warm-up 1'], smoke: '--workloads put-100,jobs --turns 1 --warm-up 0.1' },
+  'go-client': { commands: ['go-client'], smoke: '--loads cold --cold-rounds 1' },
+  'queue-workers': {
+    commands: ['queue-workers --warm-up 1'],
+    smoke: '--workers 10 --turns 1 --seconds 0.1 --warm-up 0.1',
+  },
   busy: {
     commands: ['busy --seconds 1.5'],
     smoke: '--turns 1 --trials 1 --seconds 0.3 --warm-up 0.1 --block-seconds 0.1',
@@ -26,7 +31,6 @@ export const steps: Readonly<Record<StepName, Step>> = {
     smoke: '--setups redis,local --turns 1 --loads get-30 --faults follower-killed',
   },
   'operation-growth': { commands: ['operation-growth'], smoke: '--only update' },
-  'go-client': { commands: ['go-client'], smoke: '--loads cold --cold-rounds 1' },
   restarts: { commands: ['restarts --rounds 1 --kills 6'], smoke: '--kills 2' },
   load: {
     commands: [

@@ -10,7 +10,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { root } from '../servers/servers.ts';
+import { root } from '../common/results.ts';
 import { checkIdleHost, type Figures } from './figures.ts';
 import { figuresPath, writePages } from './page.ts';
 

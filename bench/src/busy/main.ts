@@ -17,12 +17,12 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { choose, millisOf, positiveInteger } from '../common/choose.ts';
+import { killAll } from '../common/processes.ts';
 import { cpuMicrosOf } from '../common/rate.ts';
-import { currentCommit, describeHardware, resultsDirectory, writeResults } from '../common/results.ts';
+import { currentCommit, describeHardware, resultsDirectory, root, writeResults } from '../common/results.ts';
 import { Application, Deployment } from '../reads/deployment.ts';
 import type { PacedResult } from '../reads/protocol.ts';
-import { findRedis, killAll } from '../servers/clusters.ts';
-import { root } from '../servers/servers.ts';
+import { findRedis } from '../servers/redis.ts';
 import { type BusyRow, formatBusy, type Measure, type Samples, type Setup, setups } from './report.ts';
 
 type Sample = Partial<Record<Measure, number>>;

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { formatBusy, formatBusyHeadline } from './report.ts';
+import { formatBusy } from './report.ts';
 
 const settings = { taskMs: 5, blockMs: 2_000 };
 
@@ -10,7 +10,11 @@ test('forms ratios within each turn, because the speed of the host varies', () =
 
 test('reports gets of a written key separately, and omits what was not measured', () => {
   const samples = { busyGetMs: { redis: [4], local: [1] }, busyWrittenGetMs: { redis: [4], local: [6] } };
-  expect(formatBusyHeadline({ ...settings, samples }).split('\n')).toEqual([
+  expect(
+    formatBusy({ ...settings, samples })
+      .split('\n\n')[0]!
+      .split('\n'),
+  ).toEqual([
     '| busy application | Redis | `thread` and `localReads` |',
     '| --- | --- | --- |',
     '| mean get latency, 5 ms tasks | 4.0 ms | 1.0 ms (0.25×) |',

@@ -35,10 +35,12 @@ const titles: Readonly<Record<Setup, string>> = {
 const writtenKeyTitle = 'the same for a key that is being written';
 
 /** Formats the table of busy applications and the table of what `thread` costs. */
-export function formatBusy(row: BusyRow): string {
-  const { samples } = row;
+export function formatBusy({ samples, taskMs, blockMs }: BusyRow): string {
   const busy = tableOf('busy application', [
-    ...headlineOf(row),
+    [`mean put latency, ${taskMs} ms tasks`, medianOf(samples.busyPutMs, inMs, 'redis')],
+    [`mean get latency, ${taskMs} ms tasks`, medianOf(samples.busyGetMs, inMs, 'redis')],
+    [writtenKeyTitle, medianOf(samples.busyWrittenGetMs, inMs, 'redis')],
+    [`longest put while the leader's application blocks for ${blockMs / 1_000} s`, stallOf(samples, 'blocked')],
     ["the same while libuv's pool is full in all processes", stallOf(samples, 'fullPool')],
   ]);
   const costs = tableOf('idle application', [
@@ -54,20 +56,6 @@ export function formatBusy(row: BusyRow): string {
     ['time to import and open that member', medianOf(samples.startupMs, inMs)],
   ]);
   return `${busy}\n\n${costs}`;
-}
-
-/** Formats the main results, for the README. */
-export function formatBusyHeadline(row: BusyRow): string {
-  return tableOf('busy application', headlineOf(row));
-}
-
-function headlineOf({ samples, taskMs, blockMs }: BusyRow): Line[] {
-  return [
-    [`mean put latency, ${taskMs} ms tasks`, medianOf(samples.busyPutMs, inMs, 'redis')],
-    [`mean get latency, ${taskMs} ms tasks`, medianOf(samples.busyGetMs, inMs, 'redis')],
-    [writtenKeyTitle, medianOf(samples.busyWrittenGetMs, inMs, 'redis')],
-    [`longest put while the leader's application blocks for ${blockMs / 1_000} s`, stallOf(samples, 'blocked')],
-  ];
 }
 
 /** Shows the median of the turns, and the median of their ratios to `base`. */

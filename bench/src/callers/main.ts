@@ -11,18 +11,28 @@
  * quorate gets six times as much in addition, for the JIT compilers of its members.
  */
 import { type ChildProcess, fork } from 'node:child_process';
-import { readFileSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { choose } from '../common/choose.ts';
 import { count } from '../common/format.ts';
+import { killAll, memoryOf } from '../common/processes.ts';
 import type { Rate } from '../common/rate.ts';
 import { medians } from '../common/report.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
-import { type Cluster, findRedis, killAll, startEmbedded, startMembers, startRedis } from '../servers/clusters.ts';
+import { Cluster } from '../servers/cluster.ts';
+import { findRedis, startReplicatedRedis } from '../servers/redis.ts';
 import type { Turn } from './caller-process.ts';
 import { type CallersRow, formatCallers, type Store, stores, type Workload, workloads } from './report.ts';
+
+/** The servers of a store. */
+interface Servers {
+  /** Environment variables that tell the calling process how to connect. */
+  readonly env: NodeJS.ProcessEnv;
+  readonly pids: readonly number[];
+  stop(): Promise<void>;
+}
 
 /** A store and the process that calls it. */
 interface Setup {
@@ -70,16 +80,31 @@ try {
 for (const store of selectedStores) rmSync(join(values.directory, store), { recursive: true });
 process.stdout.write(`${formatCallers(rows)}\n\nwritten to ${writeResults(values.output, { rows })}\n`);
 
-async function startStore(store: Store): Promise<Pick<Cluster, 'env' | 'pids' | 'stop'>> {
+async function startStore(store: Store): Promise<Servers> {
   const [directory, port] = [join(values.directory, store), basePort + 10 * stores.indexOf(store)];
-  if (store === 'redis') return startRedis(directory, port, 'everysec');
-  if (store === 'embedded-3') return startEmbedded(directory, port);
-  if (store !== 'embedded-1') return startMembers(store === 'etcd' ? 'etcd' : 'kvd', directory, port);
-  rmSync(directory, { recursive: true, force: true });
-  return { env: { MEMBER: JSON.stringify({ dataDir: directory }) }, pids: [], stop: async () => {} };
+  if (store === 'redis') {
+    const redis = await startReplicatedRedis(directory, port);
+    return { ...redis, env: { PORTS: redis.ports.join() } };
+  }
+  if (store === 'embedded-1') {
+    rmSync(directory, { recursive: true, force: true });
+    return { env: { MEMBER: JSON.stringify({ dataDir: directory }) }, pids: [], stop: async () => {} };
+  }
+  const cluster = await Cluster.start({ kind: store === 'etcd' ? 'etcd' : 'kvd', size: 3, directory, port });
+  const { members } = cluster;
+  const stop = (): Promise<void> => cluster.stop();
+  if (store !== 'embedded-3')
+    return { env: { PORTS: members.map(({ port }) => port).join() }, pids: cluster.pids, stop };
+
+  // The calling process takes over the third member.
+  const third = members[2]!;
+  await third.kill();
+  const peerUrls = Object.fromEntries(members.map(({ name, peerUrl }) => [name, peerUrl]));
+  const options = { name: third.name, dataDir: third.dataDir, cluster: { members: peerUrls } };
+  return { env: { MEMBER: JSON.stringify(options) }, pids: cluster.pids.filter((pid) => pid !== third.pid), stop };
 }
 
-function startCaller(store: Store, { env, pids }: Pick<Cluster, 'env' | 'pids'>): Setup {
+function startCaller(store: Store, { env, pids }: Servers): Setup {
   const library = store === 'redis' ? 'ioredis' : store === 'etcd' ? 'etcd3' : 'quorate';
   const options = { env: { ...process.env, ...env } };
   const child = fork(new URL('./caller-process.js', import.meta.url), [library, ...pids.map(String)], options);
@@ -103,7 +128,7 @@ async function measure(workload: Workload): Promise<CallersRow> {
     process.stderr.write(
       `${workload}, ${store}: ${count(rate.perSecond)}/s, ${count(rate.cpuMicros)} µs of CPU each\n`,
     );
-    return [store, { ...rate, residentBytes: Math.max(...serverPids.map(residentBytesOf)) }];
+    return [store, { ...rate, residentBytes: Math.max(...serverPids.map((pid) => memoryOf(pid).resident)) }];
   });
   return { workload, results: Object.fromEntries(results) };
 }
@@ -118,8 +143,4 @@ function runTurn(child: ChildProcess, turn: Turn): Promise<Rate> {
     });
     child.send(turn);
   });
-}
-
-function residentBytesOf(pid: number): number {
-  return Number(/^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]) * 1_024;
 }

@@ -14,20 +14,19 @@ interface Description {
   readonly callers: number;
   /** Whether the etcd3 library has this operation. Its lock fails instead of waiting. */
   readonly runsOnEtcd: boolean;
-  readonly isInReadme: boolean;
 }
 
 export const workloads: Readonly<Record<Workload, Description>> = {
-  'put-1': { title: 'put, one caller', callers: 1, runsOnEtcd: true, isInReadme: true },
-  'get-1': { title: 'get, one caller', callers: 1, runsOnEtcd: true, isInReadme: true },
-  'put-100': { title: 'put, 100 callers', callers: 100, runsOnEtcd: true, isInReadme: true },
-  'get-100': { title: 'get, 100 callers', callers: 100, runsOnEtcd: true, isInReadme: true },
-  'lock-1': { title: 'lock, one caller', callers: 1, runsOnEtcd: true, isInReadme: false },
-  'lock-100': { title: 'lock, 100 callers, uncontended', callers: 100, runsOnEtcd: true, isInReadme: true },
-  'contended-lock': { title: 'lock, 20 callers, contended', callers: 20, runsOnEtcd: false, isInReadme: false },
-  limiter: { title: 'rate limiter, 100 callers', callers: 100, runsOnEtcd: false, isInReadme: false },
-  jobs: { title: 'jobs, 100 at a time', callers: 100, runsOnEtcd: false, isInReadme: true },
-  'large-put': { title: '60 KiB put, 20 callers', callers: 20, runsOnEtcd: true, isInReadme: true },
+  'put-1': { title: 'put, one caller', callers: 1, runsOnEtcd: true },
+  'get-1': { title: 'get, one caller', callers: 1, runsOnEtcd: true },
+  'put-100': { title: 'put, 100 callers', callers: 100, runsOnEtcd: true },
+  'get-100': { title: 'get, 100 callers', callers: 100, runsOnEtcd: true },
+  'lock-1': { title: 'lock, one caller', callers: 1, runsOnEtcd: true },
+  'lock-100': { title: 'lock, 100 callers, uncontended', callers: 100, runsOnEtcd: true },
+  'contended-lock': { title: 'lock, 20 callers, contended', callers: 20, runsOnEtcd: false },
+  limiter: { title: 'rate limiter, 100 callers', callers: 100, runsOnEtcd: false },
+  jobs: { title: 'jobs, 100 at a time', callers: 100, runsOnEtcd: false },
+  'large-put': { title: '60 KiB put, 20 callers', callers: 20, runsOnEtcd: true },
 };
 
 /** The medians of one store's turns. */
@@ -51,29 +50,18 @@ const storeTitles: Readonly<Record<Store, string>> = {
 
 /** Formats all results, each with its p99 latency. */
 export function formatCallers(rows: readonly CallersRow[]): string {
-  return tableOf(rows, stores, (result) => ` (${latency(result.p99Ms)})`);
-}
-
-/** Formats the main results of the replicated stores, for the README. */
-export function formatHeadline(rows: readonly CallersRow[]): string {
-  const headline = rows.filter(({ workload }) => workloads[workload].isInReadme);
-  const replicated = stores.filter((store) => store !== 'embedded-1');
-  return tableOf(headline, replicated, () => '');
-}
-
-function tableOf(rows: readonly CallersRow[], columns: readonly Store[], suffix: (result: Result) => string): string {
   const cells = ({ results }: CallersRow, format: (result: Result) => string): string[] =>
-    columns.map((store) => (results[store] === undefined ? '–' : format(results[store])));
+    stores.map((store) => (results[store] === undefined ? '–' : format(results[store])));
   const lines = rows.map((row) => {
     const { title, callers } = workloads[row.workload];
     const figure = ({ p50Ms, perSecond }: Result): string =>
       callers === 1 ? `${latency(p50Ms)} ms` : `${count(perSecond)}/s`;
-    return [title, ...cells(row, (result) => figure(result) + suffix(result))];
+    return [title, ...cells(row, (result) => `${figure(result)} (${latency(result.p99Ms)})`)];
   });
   const memory = rows
     .filter(({ workload }) => workload === 'put-100')
     .map((row) => ['memory per replica', ...cells(row, ({ residentBytes }) => `${megabytes(residentBytes)} MB`)]);
-  return markdownTable(['load', ...columns.map((store) => storeTitles[store])], [...lines, ...memory]);
+  return markdownTable(['load', ...stores.map((store) => storeTitles[store])], [...lines, ...memory]);
 }
 
 function latency(ms: number): string {

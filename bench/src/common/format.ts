@@ -1,5 +1,5 @@
 /** Number formats for result tables. */
-import type { Kind } from '../servers/servers.ts';
+import type { Kind } from '../servers/programs.ts';
 
 export const times = (ratio: number): string => `${ratio.toFixed(2)}×`;
 export const count = (value: number): string => Math.round(value).toLocaleString('en-US');

@@ -3,8 +3,10 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { cpus, totalmem } from 'node:os';
 import { join } from 'node:path';
-import { root } from '../servers/servers.ts';
+import { fileURLToPath } from 'node:url';
 
+/** Root directory of the repository. */
+export const root: string = join(fileURLToPath(import.meta.url), '..', '..', '..', '..', '..');
 export const resultsDirectory: string = join(root, 'bench', 'results');
 
 /** Writes `results` to a new file in `directory`, creating it if needed. Returns the file's path. */

@@ -19,10 +19,9 @@ import { parseArgs } from 'node:util';
 import { choose, millisOf, positiveInteger } from '../common/choose.ts';
 import { count, times } from '../common/format.ts';
 import { markdownTable, median, medianInterval } from '../common/report.ts';
-import { resultsDirectory, writeResults } from '../common/results.ts';
+import { resultsDirectory, root, writeResults } from '../common/results.ts';
 import { Caller } from '../one-member/caller.ts';
 import type { CallerOptions, Turn, TurnResult } from '../one-member/caller-process.ts';
-import { root } from '../servers/servers.ts';
 
 const { values } = parseArgs({
   options: {

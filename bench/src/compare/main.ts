@@ -15,11 +15,10 @@ import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { count, times } from '../common/format.ts';
 import { markdownTable, median, medianInterval, medians } from '../common/report.ts';
-import { resultsDirectory, writeResults } from '../common/results.ts';
+import { resultsDirectory, root, writeResults } from '../common/results.ts';
 import { generatorOf } from '../generator/go-generator.ts';
 import type { Operation } from '../generator/requests.ts';
 import { basePorts, compareNewServers, type Load } from '../load/side-by-side.ts';
-import { root } from '../servers/servers.ts';
 
 const { values } = parseArgs({
   options: {

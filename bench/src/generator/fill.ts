@@ -1,6 +1,6 @@
 /** Populates a member with many keys, using concurrent callers. */
 import { PutRequest, RequestOp, services, TxnRequest } from '@quorate/proto';
-import { H2Connection } from './h2-connection.ts';
+import { Connection } from './connection.ts';
 
 export interface Filling {
   readonly endpoint: string;
@@ -37,14 +37,14 @@ export function scatteredKey(put: number, from: number, to: number): Buffer {
 /** Writes the keys and resolves once all puts are acknowledged. Rejects if one fails. */
 export async function fill(filling: Filling): Promise<void> {
   const { endpoint, from, to, count = to - from, valueBytes, putsPerTxn = 1 } = filling;
-  const connections = await Promise.all(Array.from({ length: connectionCount }, () => H2Connection.open(endpoint)));
+  const connections = await Promise.all(Array.from({ length: connectionCount }, () => Connection.open(endpoint)));
   const { put, txn } = services.kv.methods;
   const value = Buffer.alloc(valueBytes, 'v');
   let next = 0;
   let running = callers;
   try {
     await new Promise<void>((resolve, reject) => {
-      const issue = (connection: H2Connection): void => {
+      const issue = (connection: Connection): void => {
         if (next >= count) {
           if (--running === 0) resolve();
           return;

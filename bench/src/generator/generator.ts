@@ -4,12 +4,11 @@
  */
 
 import { Histogram } from '../common/histogram.ts';
-import type { Caller } from './call-table.ts';
-import { type Certificate, H2Connection } from './h2-connection.ts';
+import { type Caller, Connection, type Credentials } from './connection.ts';
 import { kubernetesCallers } from './kubernetes.ts';
 import { needsGo, type Operation, requests } from './requests.ts';
 
-export interface LoadTask {
+export interface LoadTask extends Credentials {
   readonly endpoints: readonly string[];
   readonly operation: Operation;
   readonly callers: number;
@@ -19,10 +18,6 @@ export interface LoadTask {
   readonly keyCount: number;
   /** Number of watches on the written keys. Only `kubernetes` and `watch` use it. */
   readonly watchers: number;
-  /** Auth token that all callers send. */
-  readonly token?: string | undefined;
-  /** Certificate shared by servers and callers when TLS is enabled. */
-  readonly certificate?: Certificate | undefined;
 }
 
 /** One turn: the callers start, ramp up for `runInMs`, are measured, and then drain. */
@@ -48,7 +43,7 @@ export interface LoadResult {
 export async function prepareLoad(task: LoadTask): Promise<(turn: Turn) => Promise<LoadResult>> {
   const connections = await Promise.all(
     Array.from({ length: task.connections }, (_, i) =>
-      H2Connection.open(task.endpoints[i % task.endpoints.length]!, task),
+      Connection.open(task.endpoints[i % task.endpoints.length]!, task),
     ),
   );
   const callers = await callersOf(task, connections);
@@ -59,6 +54,8 @@ export async function prepareLoad(task: LoadTask): Promise<(turn: Turn) => Promi
   const begin = (call: Caller): void => {
     let startedMs = performance.now();
     const onResponse = (succeeded: boolean): void => {
+      // Calls on a closed connection fail immediately, so this loop would never yield.
+      if (!succeeded && connections.some(({ isClosed }) => isClosed)) throw new Error('a server closed a connection');
       const nowMs = performance.now();
       state.operations++;
       if (state.isMeasuring) {
@@ -98,7 +95,7 @@ export async function prepareLoad(task: LoadTask): Promise<(turn: Turn) => Promi
   };
 }
 
-async function callersOf(task: LoadTask, connections: readonly H2Connection[]): Promise<Caller[]> {
+async function callersOf(task: LoadTask, connections: readonly Connection[]): Promise<Caller[]> {
   const callerConnections = Array.from({ length: task.callers }, (_, i) => connections[i % connections.length]!);
   if (task.operation === 'kubernetes') return kubernetesCallers(task, callerConnections);
   if (needsGo(task.operation)) throw new Error(`operation "${task.operation}" needs --client go`);

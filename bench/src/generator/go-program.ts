@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from '../servers/servers.ts';
+import { root } from '../common/results.ts';
 
 export function hasGo(): boolean {
   return spawnSync('go', ['version']).status === 0;

@@ -18,8 +18,7 @@ import {
   TxnRequest,
   TxnResponse,
 } from '@quorate/proto';
-import type { Caller } from './call-table.ts';
-import type { Credentials, H2Connection } from './h2-connection.ts';
+import type { Caller, Connection, Credentials } from './connection.ts';
 import { openWatchers } from './watchers.ts';
 
 /** Number of API servers that watch each resource kind. */
@@ -43,7 +42,7 @@ interface KubernetesTask extends Credentials {
 }
 
 /** Returns one caller for each entry of `connections`. */
-export async function kubernetesCallers(task: KubernetesTask, connections: readonly H2Connection[]): Promise<Caller[]> {
+export async function kubernetesCallers(task: KubernetesTask, connections: readonly Connection[]): Promise<Caller[]> {
   const kinds = Math.max(1, Math.floor(task.watchers / apiServers));
   const prefixOf = (kind: number): string => `/registry/kind-${String(kind % kinds).padStart(4, '0')}/`;
   const { certificate, token, valueBytes } = task;
@@ -65,9 +64,10 @@ export async function kubernetesCallers(task: KubernetesTask, connections: reado
     return (onResponse) => {
       const isPage = ++requests % requestsPerPage === 0;
       const [path, { next, handleResponse }] = isPage ? [range.path, pages] : [txn.path, lifecycle];
-      void connection
-        .request(path, next())
-        .then((response) => onResponse(response !== undefined && handleResponse(response)));
+      connection.request(path, next()).then(
+        (response) => onResponse(handleResponse(response)),
+        () => onResponse(false),
+      );
     };
   });
 }
@@ -159,14 +159,14 @@ export class Pages implements RequestSequence {
   };
 }
 
-async function createListed(connection: H2Connection, valueBytes: number): Promise<void> {
+async function createListed(connection: Connection, valueBytes: number): Promise<void> {
   let next = 0;
   const creator = async (): Promise<void> => {
     while (next < listedObjects) {
       const number = next++;
       const key = Buffer.from(`${listedPrefix}object-${String(number).padStart(6, '0')}`);
       const request = PutRequest.encode(PutRequest.create({ key, value: objectValue(number, valueBytes) }));
-      if ((await connection.request(put.path, request)) === undefined) throw new Error('failed to create an object');
+      await connection.request(put.path, request);
     }
   };
   await Promise.all(Array.from({ length: concurrentCreators }, creator));

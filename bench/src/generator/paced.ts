@@ -5,7 +5,7 @@
  */
 
 import { Histogram } from '../common/histogram.ts';
-import { H2Connection } from './h2-connection.ts';
+import { Connection } from './connection.ts';
 import { requests } from './requests.ts';
 
 export interface PacedTask {
@@ -32,9 +32,7 @@ export interface PacedReport {
 const connectionCount = 10;
 
 async function run(task: PacedTask): Promise<void> {
-  const connections = await Promise.all(
-    Array.from({ length: connectionCount }, () => H2Connection.open(task.endpoint)),
-  );
+  const connections = await Promise.all(Array.from({ length: connectionCount }, () => Connection.open(task.endpoint)));
   const { path, next } = requests({ ...task, operation: 'put' });
   const counted = { histogram: new Histogram(), failures: 0, isCounting: false };
   process.on('message', (command: PacedCommand) => {

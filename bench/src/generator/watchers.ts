@@ -1,7 +1,7 @@
 /** Opens many watches, each on its own stream, with 100 streams per connection. */
 import { endOfPrefix } from '@quorate/client/internal';
 import { services, WatchCreateRequest, WatchRequest } from '@quorate/proto';
-import { type Credentials, H2Connection } from './h2-connection.ts';
+import { Connection, type Credentials } from './connection.ts';
 
 const streamsPerConnection = 100;
 
@@ -9,7 +9,7 @@ export interface Watchers {
   close(): void;
 }
 
-/** Resolves once all `count` watches are created. `onEvents` is called for each later response. */
+/** Resolves once all `count` watches are created. Their events are discarded. */
 export async function openWatchers(watched: {
   readonly endpoint: string;
   readonly credentials?: Credentials;
@@ -17,25 +17,19 @@ export async function openWatchers(watched: {
   readonly keyOf: (watcher: number) => string;
   /** Watches the key as a prefix, and requests the previous value with each event. */
   readonly ofPrefix?: boolean;
-  readonly onEvents?: () => void;
 }): Promise<Watchers> {
-  const { endpoint, credentials, count, keyOf, ofPrefix = false, onEvents = () => {} } = watched;
-  const connections: H2Connection[] = [];
-  let created = 0;
-  let finish: () => void = () => {};
-  const all = new Promise<void>((resolve) => (finish = resolve));
+  const { endpoint, credentials, count, keyOf, ofPrefix = false } = watched;
+  const connections: Connection[] = [];
+  const created: Promise<void>[] = [];
   for (let i = 0; i < count; i++) {
-    if (i % streamsPerConnection === 0) connections.push(await H2Connection.open(endpoint, credentials));
+    if (i % streamsPerConnection === 0) connections.push(await Connection.open(endpoint, credentials));
     const key = Buffer.from(keyOf(i));
     const more = ofPrefix ? { rangeEnd: endOfPrefix(key), prevKv: true } : {};
     const createRequest = WatchCreateRequest.create({ key, ...more });
-    const send = connections.at(-1)!.open(services.watch.methods.watch.path, () => {
-      if (created === count) onEvents();
-      else if (++created === count) finish();
-    });
-    send(WatchRequest.encode(WatchRequest.create({ createRequest })));
+    const request = WatchRequest.encode(WatchRequest.create({ createRequest }));
+    created.push(connections.at(-1)!.subscribe(services.watch.methods.watch.path, request));
   }
-  if (count > 0) await all;
+  await Promise.all(created);
   return {
     close: () => {
       for (const connection of connections) connection.close();

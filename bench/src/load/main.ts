@@ -7,7 +7,19 @@
  *     [--values 256] [--watchers 0] [--seconds 4] [--rounds 3] [--only kvd] [--users] [--tls] [--cold]
  *     [--client go] [--directory DIR] [--output DIR]
  *
- * docs/internals/benchmarks.md describes each option.
+ *   --operations  put, range (linearizable), serializable-range, txn-write (compare, put and read one
+ *                 key), txn-mixed (80% only compare and read) and kubernetes; with `--client go` also
+ *                 watch, stm-lock and compare-and-put. docs/internals/benchmarks.md describes the last four
+ *   --callers     concurrent requests, ten per connection
+ *   --over        connects to the `leader`, to one `follower`, or evenly to `all` members
+ *   --values      value size in bytes
+ *   --watchers    idle watches on other keys; for kubernetes and watch, watches that receive the changes
+ *   --seconds     measured time per server and workload, after the warm-up
+ *   --rounds      repetitions on new servers; single-caller puts vary most and get two more
+ *   --users       enables authentication
+ *   --tls         uses mutual TLS for clients and peers
+ *   --cold        starts new servers for each workload, and skips the warm-up
+ *   --client go   generates the load with etcd's Go client; needs Go 1.26, which downloads the client
  */
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,7 +27,7 @@ import { parseArgs } from 'node:util';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { generatorOf } from '../generator/go-generator.ts';
 import type { Operation } from '../generator/requests.ts';
-import type { Kind } from '../servers/servers.ts';
+import type { Kind } from '../servers/programs.ts';
 import { formatTable, type Row, summarize } from './report.ts';
 import { type Load, measurePlan, type Sample, serversToCompare } from './side-by-side.ts';
 

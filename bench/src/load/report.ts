@@ -2,7 +2,7 @@
 
 import { count, megabytes, millis, pair, times } from '../common/format.ts';
 import { groupBy, markdownTable, medians } from '../common/report.ts';
-import type { Kind } from '../servers/servers.ts';
+import type { Kind } from '../servers/programs.ts';
 import type { Load, Sample } from './side-by-side.ts';
 
 /** Median results of one server for one workload. */

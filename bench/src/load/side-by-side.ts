@@ -5,12 +5,14 @@
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { diskBytesOf } from '../common/processes.ts';
 import type { LoadResult, LoadTask, Turn } from '../generator/generator.ts';
 import { LoadProcess } from '../generator/load-process.ts';
 import type { Operation } from '../generator/requests.ts';
 import { openWatchers, type Watchers } from '../generator/watchers.ts';
 import { makeCertificate } from '../servers/certificate.ts';
-import { findEtcd, type Kind, type Server, startServer } from '../servers/servers.ts';
+import { Cluster } from '../servers/cluster.ts';
+import { findEtcd, type Kind, versionOf } from '../servers/programs.ts';
 import { tokenOfUser } from '../servers/users.ts';
 import { ThreadTimes } from './thread-times.ts';
 
@@ -116,7 +118,7 @@ export async function measurePlan(plan: Plan, settings: Settings, versions: Map<
  * there is no warm-up, so the turns are the servers' first seconds under load.
  */
 export async function compareServers(
-  servers: readonly Server[],
+  servers: readonly Cluster[],
   loads: readonly Load[],
   { seconds, generator, isCold = false }: Pick<Settings, 'seconds' | 'generator' | 'isCold'>,
 ): Promise<Omit<Sample, 'members'>[][]> {
@@ -147,11 +149,11 @@ export async function compareNewServers(
   for (let round = 0; round < settings.rounds; round++) {
     const order = builds.map((_, i) => (i + round) % builds.length);
     for (const group of settings.isCold === true ? loads.map((load) => [load]) : [loads]) {
-      const servers: Server[] = [];
+      const servers: Cluster[] = [];
       try {
         for (const { kind, port, program } of order.map((build) => builds[build]!)) {
           const directory = join(settings.directory, `${kind}-${port}`);
-          servers.push(await startServer(kind, members, directory, port, { electionTimeoutMs, program }));
+          servers.push(await Cluster.start({ kind, size: members, directory, port, electionTimeoutMs, program }));
         }
         for (const [i, perBuild] of (await compareServers(servers, group, settings)).entries()) {
           for (const [position, sample] of perBuild.entries())
@@ -172,15 +174,23 @@ async function measureOnNewServers(
 ): Promise<Sample[]> {
   const { kinds, directory, withTls = false, withUsers = false, isCold = false, seconds } = settings;
   const samples: Sample[] = [];
-  const servers: Server[] = [];
+  const servers: Cluster[] = [];
   const callers: Callers = { tokens: new Map(), generator: settings.generator };
   const certificate = withTls ? makeCertificate(join(directory, 'certificate')) : undefined;
   try {
     for (const kind of kinds) {
       const options = { electionTimeoutMs, certificate };
-      servers.push(await startServer(kind, members, join(directory, kind), basePorts[kind], options));
+      servers.push(
+        await Cluster.start({
+          kind,
+          size: members,
+          directory: join(directory, kind),
+          port: basePorts[kind],
+          ...options,
+        }),
+      );
     }
-    for (const { kind, version } of servers) versions.set(kind, version);
+    for (const { options } of servers) versions.set(options.kind, versionOf(options.kind));
     if (withUsers) for (const server of servers) callers.tokens.set(server, await tokenOfUser(server));
     for (const server of servers) server.suspend();
     if (!isCold) await measure(servers, callers, firstLoad, { warmingMs: warmUpMs, turns: [] });
@@ -223,7 +233,7 @@ function describe(sample: Sample): string {
 /** Settings of the load generator. */
 interface Callers {
   /** The user's auth token for each server, if authentication is enabled. */
-  readonly tokens: Map<Server, string>;
+  readonly tokens: Map<Cluster, string>;
   readonly generator: readonly string[] | undefined;
 }
 
@@ -235,7 +245,7 @@ interface Schedule {
 
 /** Runs one workload on all servers. They are suspended before and after the call. */
 async function measure(
-  servers: readonly Server[],
+  servers: readonly Cluster[],
   callers: Callers,
   load: Load,
   { warmingMs, turns }: Schedule,
@@ -254,7 +264,7 @@ async function measure(
 }
 
 /** Writes a value of this size to every key, for the read workloads that follow. */
-async function fill(servers: readonly Server[], callers: Callers, valueBytes: number): Promise<void> {
+async function fill(servers: readonly Cluster[], callers: Callers, valueBytes: number): Promise<void> {
   for (const server of servers) {
     const contender = await Contender.enter(server, { ...firstLoad, valueBytes }, callers);
     try {
@@ -269,7 +279,7 @@ type Findings = Omit<Sample, keyof Load | 'members'>;
 
 /** A server under load. It runs only during its own turns. */
 class Contender {
-  readonly #server: Server;
+  readonly #server: Cluster;
   readonly #watchers: Watchers;
   readonly #load: LoadProcess;
   readonly #threads: ThreadTimes;
@@ -277,14 +287,14 @@ class Contender {
   #cpuSeconds = 0;
   #operations = 0;
 
-  private constructor(server: Server, load: LoadProcess, watchers: Watchers) {
+  private constructor(server: Cluster, load: LoadProcess, watchers: Watchers) {
     this.#server = server;
     this.#watchers = watchers;
     this.#load = load;
     this.#threads = new ThreadTimes(server.pids);
   }
 
-  static async enter(server: Server, load: Load, { tokens, generator }: Callers): Promise<Contender> {
+  static async enter(server: Cluster, load: Load, { tokens, generator }: Callers): Promise<Contender> {
     server.resume();
     const task = { ...taskFor(server, load), token: tokens.get(server) };
     // These workloads open their own watches.
@@ -317,12 +327,12 @@ class Contender {
     const { member, thread } = this.#threads.busiest;
     return {
       ...this.#result!,
-      kind: this.#server.kind,
+      kind: this.#server.options.kind,
       cpuMicrosPerOperation: microsPerOperation(this.#cpuSeconds),
       memberMicrosPerOperation: microsPerOperation(member),
       threadMicrosPerOperation: microsPerOperation(thread),
       residentBytes: this.#server.usage().residentBytes,
-      diskBytes: this.#server.diskBytes(),
+      diskBytes: diskBytesOf(this.#server.options.directory),
     };
   }
 
@@ -332,7 +342,7 @@ class Contender {
   }
 }
 
-export function taskFor(server: Server, { operation, callers, over, valueBytes, watchers }: Load): LoadTask {
+export function taskFor(server: Cluster, { operation, callers, over, valueBytes, watchers }: Load): LoadTask {
   const endpoints = {
     all: server.endpoints,
     leader: server.endpoints.slice(0, 1),
@@ -346,6 +356,6 @@ export function taskFor(server: Server, { operation, callers, over, valueBytes, 
     valueBytes,
     keyCount,
     watchers,
-    certificate: server.certificate,
+    certificate: server.options.certificate,
   };
 }

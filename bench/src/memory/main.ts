@@ -5,19 +5,20 @@
  *   npm run bench -- memory [--keys 1000000] [--watches 10000] [--leases 100000] [--value-bytes 256]
  *     [--only kvd] [--directory DIR] [--output DIR]
  */
-import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { diskBytesOf, memoryOf } from '../common/processes.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
+import { Connection } from '../generator/connection.ts';
 import { fill } from '../generator/fill.ts';
-import { H2Connection } from '../generator/h2-connection.ts';
 import { grantLeases } from '../generator/leases.ts';
 import { openWatchers } from '../generator/watchers.ts';
 import { serversToCompare } from '../load/side-by-side.ts';
-import type { Kind } from '../servers/servers.ts';
-import { SingleMember } from '../servers/single-member.ts';
+import { withCluster } from '../servers/cluster.ts';
+import type { Member } from '../servers/member.ts';
+import type { Kind } from '../servers/programs.ts';
 import { formatMemory, type MemoryRow } from './report.ts';
 
 const { values } = parseArgs({
@@ -45,46 +46,37 @@ for (const kind of serversToCompare(values.only)) {
 }
 process.stdout.write(`${formatMemory(rows)}\n\nwritten to ${writeResults(values.output, { rows })}\n`);
 
-async function withNewMember<Result>(kind: Kind, measure: (member: SingleMember) => Promise<Result>): Promise<Result> {
-  const directory = join(values.directory, kind);
-  rmSync(directory, { recursive: true, force: true });
-  const member = new SingleMember({ kind, directory, port });
-  try {
-    await member.start();
-    return await measure(member);
-  } finally {
-    await member.end('SIGKILL');
-    rmSync(directory, { recursive: true, force: true });
-  }
+function withNewMember<Result>(kind: Kind, measure: (member: Member) => Promise<Result>): Promise<Result> {
+  return withCluster({ kind, directory: join(values.directory, kind), port }, ({ members }) => measure(members[0]!));
 }
 
-async function measureWatches(member: SingleMember): Promise<Pick<MemoryRow, 'emptyBytes' | 'watchesBytes'>> {
-  const emptyBytes = member.memory().resident;
+async function measureWatches(member: Member): Promise<Pick<MemoryRow, 'emptyBytes' | 'watchesBytes'>> {
+  const emptyBytes = memoryOf(member.pid).resident;
   const watchers = await openWatchers({ endpoint: member.endpoint, count: sizes.watches, keyOf: (i) => `idle/${i}` });
-  const watchesBytes = member.memory().resident;
+  const watchesBytes = memoryOf(member.pid).resident;
   watchers.close();
   return { emptyBytes, watchesBytes };
 }
 
-async function measureLeases(member: SingleMember): Promise<Pick<MemoryRow, 'leasesBytes'>> {
-  const connection = await H2Connection.open(member.endpoint);
+async function measureLeases(member: Member): Promise<Pick<MemoryRow, 'leasesBytes'>> {
+  const connection = await Connection.open(member.endpoint);
   await grantLeases([connection], { count: sizes.leases, ttl: 3_600 });
   connection.close();
-  return { leasesBytes: member.memory().resident };
+  return { leasesBytes: memoryOf(member.pid).resident };
 }
 
 async function measureKeys(
-  member: SingleMember,
+  member: Member,
 ): Promise<Pick<MemoryRow, 'loadedBytes' | 'diskBytes' | 'killedStartMs' | 'cleanStartMs' | 'restartedBytes'>> {
   const valueBytes = Number(values['value-bytes']);
   await fill({ endpoint: member.endpoint, from: 0, to: sizes.keys, valueBytes, putsPerTxn });
-  const loadedBytes = member.memory().resident;
+  const loadedBytes = memoryOf(member.pid).resident;
   await sleep(settleMs);
-  const diskBytes = member.disk().totalBytes;
-  await member.end('SIGKILL');
+  const diskBytes = diskBytesOf(member.dataDir);
+  await member.kill('SIGKILL');
   const killedStartMs = await member.start();
-  await member.end('SIGTERM');
+  await member.kill('SIGTERM');
   const cleanStartMs = await member.start();
   await sleep(settleMs);
-  return { loadedBytes, diskBytes, killedStartMs, cleanStartMs, restartedBytes: member.memory().resident };
+  return { loadedBytes, diskBytes, killedStartMs, cleanStartMs, restartedBytes: memoryOf(member.pid).resident };
 }

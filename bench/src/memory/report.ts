@@ -1,7 +1,7 @@
 /** Formats the results of the `memory` benchmark. */
 import { count, megabytes, pair, seconds } from '../common/format.ts';
 import { markdownTable } from '../common/report.ts';
-import type { Kind } from '../servers/servers.ts';
+import type { Kind } from '../servers/programs.ts';
 
 /** The results of one server. Sizes in bytes are RSS, except for `diskBytes`. */
 export interface MemoryRow {

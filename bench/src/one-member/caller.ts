@@ -1,6 +1,6 @@
 /** Controls a process that calls an in-process store. */
 import { type ChildProcess, fork } from 'node:child_process';
-import { killAll } from '../servers/clusters.ts';
+import { killAll } from '../common/processes.ts';
 import type { CallerOptions, Turn, TurnResult } from './caller-process.ts';
 
 /** The process is suspended between its turns, so that its background work disturbs no other. */

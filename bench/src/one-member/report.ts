@@ -8,6 +8,8 @@ export type StoreName = (typeof stores)[number];
 
 /** The default number of keys. All of them fit in the read cache. */
 export const cachedKeyCount = 10_000;
+/** With this many keys, nearly all gets miss the read cache. */
+export const uncachedKeyCount = 1_000_000;
 
 export type Load = Omit<Turn, 'durationMs'>;
 
@@ -25,21 +27,24 @@ const titles: Readonly<Record<StoreName, string>> = {
 };
 
 /** Formats the median rates, each with the median of the rounds' ratios to SQLite. */
-export function formatOneMember(rows: readonly OneMemberRow[], wanted: readonly StoreName[] = stores): string {
-  const columns = wanted.filter((store) => rows.every(({ rates }) => store in rates));
+export function formatOneMember(rows: readonly OneMemberRow[]): string {
+  const columns = stores.filter((store) => rows.every(({ rates }) => store in rates));
   const lines = rows.map(({ operation, keyCount, callers, rates }) => [
     `${operation}${describeKeys(operation, keyCount)}, ${callers === 1 ? 'one caller' : `${count(callers)} callers`}`,
     ...columns.map((store) => {
       const rate = `${count(median(rates[store]!))}/s`;
-      const ratio = median(rates[store]!.map((own, round) => own / rates.sqlite![round]!));
-      return store === 'sqlite' ? rate : `${rate} (${times(ratio)})`;
+      return store === 'sqlite' ? rate : `${rate} (${times(ratioToSqlite({ rates }, store))})`;
     }),
   ]);
   return markdownTable(['one member', ...columns.map((store) => titles[store])], lines);
 }
 
+export function ratioToSqlite({ rates }: Pick<OneMemberRow, 'rates'>, store: StoreName): number {
+  return median(rates[store]!.map((own, round) => own / rates.sqlite![round]!));
+}
+
 function describeKeys(operation: Load['operation'], keyCount: number | undefined): string {
   if (operation === 'put' || keyCount === undefined) return '';
-  const outcome = keyCount <= cachedKeyCount ? ' (cache hits)' : keyCount >= 1_000_000 ? ' (cache misses)' : '';
+  const outcome = keyCount <= cachedKeyCount ? ' (cache hits)' : keyCount >= uncachedKeyCount ? ' (cache misses)' : '';
   return ` of ${count(keyCount)} keys${outcome}`;
 }

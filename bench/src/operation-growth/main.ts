@@ -14,7 +14,7 @@ import { json } from 'node:stream/consumers';
 import { parseArgs } from 'node:util';
 import { Client } from 'quorate/client';
 import { resultsDirectory, writeResults } from '../common/results.ts';
-import { SingleMember } from '../servers/single-member.ts';
+import { Member } from '../servers/member.ts';
 import { lockScenarios } from './lock-scenarios.ts';
 import { recipeScenarios } from './recipe-scenarios.ts';
 import { type Cost, formatOperationGrowth, type OperationGrowthRow } from './report.ts';
@@ -36,7 +36,7 @@ const measurementCount = 3;
 const directory = mkdtempSync(join(values.directory, 'quorate-bench-operation-growth-'));
 const socket = join(directory, 'usage');
 const probe = new URL(`./usage.js?${new URLSearchParams({ socket })}`, import.meta.url);
-const member = new SingleMember({ kind: 'kvd', directory, port, nodeFlags: ['--import', probe.href] });
+const member = new Member({ kind: 'kvd', directory, port, probe });
 const words = values.only.split(',');
 const rows: OperationGrowthRow[] = [];
 try {
@@ -47,7 +47,7 @@ try {
     process.stderr.write(`${formatOperationGrowth(rows).split('\n').at(-1)}\n`);
   }
 } finally {
-  await member.end('SIGKILL');
+  await member.kill();
   rmSync(directory, { recursive: true, force: true });
 }
 process.stdout.write(`${formatOperationGrowth(rows)}\n\nwritten to ${writeResults(values.output, { rows })}\n`);

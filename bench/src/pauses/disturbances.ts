@@ -13,17 +13,17 @@ import {
   services,
   TxnRequest,
 } from '@quorate/proto';
-import { H2Connection } from '../generator/h2-connection.ts';
+import { Connection } from '../generator/connection.ts';
 import { grantLeases } from '../generator/leases.ts';
 import { openWatchers } from '../generator/watchers.ts';
-import type { Server } from '../servers/servers.ts';
+import type { Cluster } from '../servers/cluster.ts';
 
 /** Runs `work` while recording put latency and event loop delay. Can be called more than once. */
 export type Watched = (work: () => Promise<void>) => Promise<void>;
 
 export interface Disturbance {
   readonly name: string;
-  run(server: Server, watched: Watched): Promise<void>;
+  run(server: Cluster, watched: Watched): Promise<void>;
 }
 
 const keyCount = 100_000;
@@ -79,7 +79,7 @@ export const clusterDisturbances: readonly Disturbance[] = [
 const watchedKey: string = '\0'.repeat(8);
 
 export async function fillKeys(endpoint: string): Promise<void> {
-  const connection = await H2Connection.open(endpoint);
+  const connection = await Connection.open(endpoint);
   const value = Buffer.alloc(valueBytes, 'v');
   let next = 0;
   const filler = async (): Promise<void> => {
@@ -90,7 +90,7 @@ export async function fillKeys(endpoint: string): Promise<void> {
         const key = Buffer.from(`filled/${String(from + i).padStart(25, '0')}`);
         return RequestOp.create({ requestPut: PutRequest.create({ key, value }) });
       });
-      await must(connection, kv.methods.txn.path, TxnRequest.encode(TxnRequest.create({ success })));
+      await connection.request(kv.methods.txn.path, TxnRequest.encode(TxnRequest.create({ success })));
     }
   };
   await Promise.all(Array.from({ length: concurrentTxns }, filler));
@@ -98,7 +98,7 @@ export async function fillKeys(endpoint: string): Promise<void> {
 }
 
 export async function grantMany(endpoint: string): Promise<void> {
-  const connections = await Promise.all(Array.from({ length: 10 }, () => H2Connection.open(endpoint)));
+  const connections = await Promise.all(Array.from({ length: 10 }, () => Connection.open(endpoint)));
   await grantLeases(connections, { count: leaseCount, ttl: 3_600 });
   for (const connection of connections) connection.close();
   await pause(settleMs);
@@ -110,39 +110,32 @@ function rangeOfAll(): RangeRequest {
   return RangeRequest.create({ ...allKeys });
 }
 
-/** Sends a request and returns the size of the response in bytes. Rejects if the call fails. */
-async function must(connection: H2Connection, path: string, request: Buffer): Promise<number> {
-  const bytes = await connection.drain(path, request);
-  if (bytes === 0) throw new Error(`${path} failed`);
-  return bytes;
-}
-
-async function repeated(server: Server, watched: Watched, path: string, request: Buffer): Promise<void> {
-  const connection = await H2Connection.open(server.endpoints[0]!);
+async function repeated(server: Cluster, watched: Watched, path: string, request: Buffer): Promise<void> {
+  const connection = await Connection.open(server.endpoints[0]!);
   await watched(async () => {
     const untilMs = performance.now() + leastMs;
-    while (performance.now() < untilMs) await must(connection, path, request);
+    while (performance.now() < untilMs) await connection.request(path, request);
   });
   connection.close();
 }
 
-async function compact(server: Server, watched: Watched): Promise<void> {
+async function compact(server: Cluster, watched: Watched): Promise<void> {
   const endpoint = server.endpoints[0]!;
   const client = new Client({ endpoints: [endpoint] });
-  const connection = await H2Connection.open(endpoint);
+  const connection = await Connection.open(endpoint);
   for (let i = 0; i < compactions; i++) {
     await fillKeys(endpoint);
     const { header } = await client.unary(kv.methods.range, RangeRequest.create({ key: Buffer.from('x') }));
     const request = CompactionRequest.create({ revision: header!.revision, physical: true });
     await watched(
-      async () => void (await must(connection, kv.methods.compact.path, CompactionRequest.encode(request))),
+      async () => void (await connection.request(kv.methods.compact.path, CompactionRequest.encode(request))),
     );
   }
   connection.close();
   client.close();
 }
 
-async function watch(server: Server, watched: Watched): Promise<void> {
+async function watch(server: Cluster, watched: Watched): Promise<void> {
   const endpoint = server.endpoints[0]!;
   const watchers = await openWatchers({ endpoint, count: watcherCount, keyOf: () => watchedKey });
   await watched(() => pause(leastMs));
@@ -150,7 +143,7 @@ async function watch(server: Server, watched: Watched): Promise<void> {
   await pause(settleMs);
 }
 
-async function changeLeaders(server: Server, watched: Watched): Promise<void> {
+async function changeLeaders(server: Cluster, watched: Watched): Promise<void> {
   const clients = server.endpoints.map((endpoint) => new Client({ endpoints: [endpoint] }));
   const statusOf = (client: Client): Promise<StatusResponse> =>
     client.unary(maintenance.methods.status, StatusRequest.create());

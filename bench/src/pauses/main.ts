@@ -14,8 +14,9 @@ import { parseArgs } from 'node:util';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import type { PacedCommand, PacedReport, PacedTask } from '../generator/paced.ts';
 import { serversToCompare } from '../load/side-by-side.ts';
+import { Cluster } from '../servers/cluster.ts';
 import type { LoopReport } from '../servers/loop-probe.ts';
-import { type Kind, type Server, startServer } from '../servers/servers.ts';
+import type { Kind } from '../servers/programs.ts';
 import {
   clusterDisturbances,
   type Disturbance,
@@ -70,7 +71,7 @@ class Puts {
   }
 }
 
-async function measure(server: Server, puts: Puts, { name, run }: Disturbance): Promise<PauseSample> {
+async function measure(server: Cluster, puts: Puts, { name, run }: Disturbance): Promise<PauseSample> {
   await puts.report();
   const findings: Findings = { tookMs: 0, loopP99Ms: 0, loopMaxMs: 0, loopWorkMaxMs: 0 };
   await run(server, async (work) => {
@@ -89,7 +90,7 @@ async function measure(server: Server, puts: Puts, { name, run }: Disturbance): 
   // Wait for puts that were still in flight when recording stopped.
   await pause(1_000);
   const { count, failures, p50Ms, p99Ms, maxMs } = await puts.report();
-  return { kind: server.kind, name, ...findings, puts: count, failures, p50Ms, p99Ms, maxMs };
+  return { kind: server.options.kind, name, ...findings, puts: count, failures, p50Ms, p99Ms, maxMs };
 }
 
 async function measureAll(
@@ -99,7 +100,8 @@ async function measureAll(
   disturbances: readonly Disturbance[],
 ): Promise<PauseSample[]> {
   const directory = join(values.directory, kind);
-  const server = await startServer(kind, members, directory, basePorts[kind], { probe: 'loop-probe' });
+  const probe = new URL('../servers/loop-probe.js', import.meta.url);
+  const server = await Cluster.start({ kind, size: members, directory, port: basePorts[kind], probe });
   const samples: PauseSample[] = [];
   try {
     const endpoint = server.endpoints[0]!;

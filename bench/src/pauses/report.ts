@@ -1,7 +1,7 @@
 /** Summarizes put latency and event loop delay during background work, relative to a baseline. */
 import { millis, pair } from '../common/format.ts';
 import { groupBy, markdownTable, medians } from '../common/report.ts';
-import type { Kind } from '../servers/servers.ts';
+import type { Kind } from '../servers/programs.ts';
 
 /** Measurements of one server during one background operation. */
 export interface Findings {

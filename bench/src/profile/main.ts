@@ -13,7 +13,7 @@ import type { LoadTask } from '../generator/generator.ts';
 import { LoadProcess } from '../generator/load-process.ts';
 import type { Operation } from '../generator/requests.ts';
 import { basePorts, type Load, taskFor, warmUpMs } from '../load/side-by-side.ts';
-import { startServer } from '../servers/servers.ts';
+import { Cluster } from '../servers/cluster.ts';
 import { tokenOfUser } from '../servers/users.ts';
 import { timeByComponent } from './cpu-shares.ts';
 
@@ -38,8 +38,12 @@ const load: Load = {
   valueBytes: Number(values.values),
   watchers: Number(values.watchers),
 };
-const server = await startServer('kvd', Number(values.members), values.directory, basePorts.kvd, {
-  probe: 'cpu-probe',
+const server = await Cluster.start({
+  kind: 'kvd',
+  size: Number(values.members),
+  directory: values.directory,
+  port: basePorts.kvd,
+  probe: new URL('../servers/cpu-probe.js', import.meta.url),
   program: values.program,
 });
 try {

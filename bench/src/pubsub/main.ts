@@ -21,7 +21,7 @@ import { choose } from '../common/choose.ts';
 import { count, times } from '../common/format.ts';
 import { markdownTable, median, medians } from '../common/report.ts';
 import { currentCommit, describeHardware, resultsDirectory, writeResults } from '../common/results.ts';
-import { findRedis } from '../servers/clusters.ts';
+import { findRedis } from '../servers/redis.ts';
 import { startStores } from '../servers/stores.ts';
 
 interface Message {

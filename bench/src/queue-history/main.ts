@@ -12,8 +12,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { count, times } from '../common/format.ts';
 import { markdownTable, median } from '../common/report.ts';
+import { root } from '../common/results.ts';
 import { connect, type QueueConnection } from '../queue-workers/libraries.ts';
-import { root } from '../servers/servers.ts';
 import { startStores } from '../servers/stores.ts';
 
 const pageSize = 50;

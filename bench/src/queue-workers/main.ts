@@ -21,31 +21,27 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { choose } from '../common/choose.ts';
-import { count, times } from '../common/format.ts';
 import { cpuMicrosOf } from '../common/rate.ts';
-import { markdownTable, median, medians } from '../common/report.ts';
-import { currentCommit, describeHardware, resultsDirectory, writeResults } from '../common/results.ts';
-import { findRedis } from '../servers/clusters.ts';
-import { root } from '../servers/servers.ts';
+import { median, medians } from '../common/report.ts';
+import { currentCommit, describeHardware, resultsDirectory, root, writeResults } from '../common/results.ts';
+import { findRedis } from '../servers/redis.ts';
 import { type Stores, startStores } from '../servers/stores.ts';
 import { connect, type QueueConnection, type Target } from './libraries.ts';
+import {
+  caseNames,
+  type Figures,
+  figureNames,
+  formatQueueWorkers,
+  type Library,
+  type Load,
+  lightJobsPerSecond,
+  type QueueWorkersRow,
+} from './report.ts';
 import { WorkerPool } from './worker-pool.ts';
-
-const caseNames = ['backlog', 'light', 'concurrent'] as const;
-const figureNames = ['perSecond', 'cpuMs', 'waitMs', 'watchResponses'] as const;
-
-/** The result of one turn. All figures except `perSecond` are per job. */
-type Figures = Record<(typeof figureNames)[number], number>;
-
-interface Load {
-  readonly name: (typeof caseNames)[number];
-  readonly workers: number;
-  readonly concurrency: number;
-}
 
 /** A library, with its producer and its worker processes. */
 interface Contender {
-  readonly name: 'quorate' | 'BullMQ' | 'baseline';
+  readonly name: Library;
   readonly producer: QueueConnection;
   readonly pool: WorkerPool;
   readonly serverPids: readonly number[];
@@ -67,7 +63,6 @@ const { values } = parseArgs({
     output: { type: 'string', default: resultsDirectory },
   },
 });
-const lightJobsPerSecond = 40;
 const jobMs = Number(values['job-ms']);
 const keepCount = values['keep-completed'] === undefined ? undefined : Number(values['keep-completed']);
 const loads = choose('case', values.cases, caseNames).flatMap((name): Load[] =>
@@ -77,13 +72,13 @@ const loads = choose('case', values.cases, caseNames).flatMap((name): Load[] =>
 );
 if (findRedis() === undefined) throw new Error('this benchmark needs redis-server: apt-get install redis-server');
 
-const rows: Awaited<ReturnType<typeof measure>> = [];
+const rows: QueueWorkersRow[] = [];
 for (const members of choose('cluster size', values.members, ['1', '3'])) {
   const stores = await startStores(Number(members), values.directory);
   const contenders: Contender[] = [];
   try {
     const { kvd, redis } = stores;
-    const add = async (name: Contender['name'], target: Target, serverPids: readonly number[]): Promise<void> => {
+    const add = async (name: Library, target: Target, serverPids: readonly number[]): Promise<void> => {
       const producer = await connect(target);
       contenders.push({ name, producer, pool: new WorkerPool(target, Number(values.processes)), serverPids });
     };
@@ -92,30 +87,19 @@ for (const members of choose('cluster size', values.members, ['1', '3'])) {
     if (values.baseline !== undefined)
       await add('baseline', { queue: 'baseline', ports: kvd.ports, checkout: resolve(values.baseline) }, kvd.pids);
     process.stderr.write(`${members} members: a round trip to Redis takes ${stores.roundTripMs.toFixed(2)} ms\n`);
-    for (const load of loads) rows.push(...(await measure(stores, contenders, load)));
+    for (const load of loads) rows.push(await measure(stores, contenders, load));
   } finally {
     await Promise.all(contenders.flatMap(({ producer, pool }) => [producer.close(), pool.kill()]));
     await stores.stop();
   }
 }
 
-const table = markdownTable(
-  [
-    ...['members', 'case', 'workers', 'library', 'jobs/s', 'against BullMQ'],
-    ...['CPU per job (ms)', 'against BullMQ', 'mean wait (ms)', 'watch responses per job'],
-  ],
-  rows.map(({ members, load, library, figures, rateRatio, cpuRatio }) => [
-    ...[String(members), load.name, String(load.workers), library],
-    ...(load.name === 'light' ? ['–', '–'] : [count(figures.perSecond), times(rateRatio)]),
-    ...[figures.cpuMs.toFixed(2), times(cpuRatio), load.name === 'light' ? figures.waitMs.toFixed(1) : '–'],
-    library === 'BullMQ' ? '–' : figures.watchResponses.toFixed(1),
-  ]),
-);
+const baseline =
+  values.baseline === undefined ? '' : `\n\nbaseline / BullMQ\n\n${formatQueueWorkers(rows, 'baseline')}`;
 const file = writeResults(values.output, { commit: currentCommit(), hardware: describeHardware(), values, rows });
-process.stdout.write(`${table}\n\nwritten to ${file}\n`);
+process.stdout.write(`quorate / BullMQ\n\n${formatQueueWorkers(rows)}${baseline}\n\nwritten to ${file}\n`);
 
-/** Returns one row per library. A ratio is the median of the ratios of the turns. */
-async function measure(stores: Stores, contenders: readonly Contender[], load: Load) {
+async function measure(stores: Stores, contenders: readonly Contender[], load: Load): Promise<QueueWorkersRow> {
   const turns = new Map(contenders.map((contender) => [contender, [] as Figures[]]));
   // The size of a backlog follows the measured rate, so that a turn takes about `--seconds`.
   const rates = new Map<Contender, number>();
@@ -139,12 +123,11 @@ async function measure(stores: Stores, contenders: readonly Contender[], load: L
   }
   await Promise.all(contenders.map(({ pool }) => pool.close()));
   const reference = turns.get(contenders.find(({ name }) => name === 'BullMQ')!)!;
-  return [...turns].map(([{ name }, own]) => {
+  const results = [...turns].map(([{ name }, own]) => {
     const ratioOf = (field: keyof Figures): number => median(own.map((turn, i) => turn[field] / reference[i]![field]));
-    const { members, roundTripMs } = stores;
-    const ratios = { rateRatio: ratioOf('perSecond'), cpuRatio: ratioOf('cpuMs') };
-    return { members, roundTripMs, load, library: name, figures: medians(own, figureNames)!, ...ratios };
+    return [name, { ...medians(own, figureNames)!, rateRatio: ratioOf('perSecond'), cpuRatio: ratioOf('cpuMs') }];
   });
+  return { members: stores.members, roundTripMs: stores.roundTripMs, load, results: Object.fromEntries(results) };
 }
 
 async function runTurn(stores: Stores, contender: Contender, load: Load, jobCount: number): Promise<Figures> {

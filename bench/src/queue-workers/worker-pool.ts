@@ -2,7 +2,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { killAll } from '../servers/clusters.ts';
+import { killAll } from '../common/processes.ts';
 import type { Target } from './libraries.ts';
 import type { Command, Tally, WorkerSettings } from './worker-process.ts';
 

@@ -2,7 +2,8 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { type Cluster, killAll, startRedisServer } from '../servers/clusters.ts';
+import { killAll } from '../common/processes.ts';
+import { type RedisServers, startRedis } from '../servers/redis.ts';
 import type { Commands, Store } from './protocol.ts';
 
 export interface DeploymentOptions {
@@ -44,9 +45,9 @@ export class Application {
 export class Deployment {
   readonly applications: readonly Application[];
   readonly #directory: string;
-  readonly #redis: Cluster | undefined;
+  readonly #redis: RedisServers | undefined;
 
-  private constructor(stores: readonly Store[], directory: string, redis?: Cluster) {
+  private constructor(stores: readonly Store[], directory: string, redis?: RedisServers) {
     this.applications = stores.map((store) => new Application(store));
     this.#directory = directory;
     this.#redis = redis;
@@ -57,7 +58,7 @@ export class Deployment {
     rmSync(directory, { recursive: true, force: true });
     if (checkout === undefined) {
       const stores = names.map(() => ({ redisPort: port }));
-      return new Deployment(stores, directory, await startRedisServer(directory, port));
+      return new Deployment(stores, directory, await startRedis(directory, port));
     }
     const library = resolve(checkout, 'dist');
     if (!existsSync(join(library, 'quorate.js')))

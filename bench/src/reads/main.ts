@@ -18,9 +18,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { choose, positiveInteger } from '../common/choose.ts';
 import { cpuMicrosOf, rateOf } from '../common/rate.ts';
-import { resultsDirectory, writeResults } from '../common/results.ts';
-import { findRedis } from '../servers/clusters.ts';
-import { root } from '../servers/servers.ts';
+import { resultsDirectory, root, writeResults } from '../common/results.ts';
+import { findRedis } from '../servers/redis.ts';
 import { Deployment } from './deployment.ts';
 import {
   type Fault,

@@ -4,8 +4,6 @@
  *
  *   npm run bench -- restarts [--kills 10] [--rounds 2] [--only kvd] [--program other/kvd.js]
  */
-import { rmSync } from 'node:fs';
-import { Agent, get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,8 +11,8 @@ import { parseArgs } from 'node:util';
 import { Client } from 'quorate/client';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { serversToCompare } from '../load/side-by-side.ts';
-import { type RestartableMember, startTrio } from '../servers/restartable-cluster.ts';
-import type { Kind } from '../servers/servers.ts';
+import { type Cluster, withCluster } from '../servers/cluster.ts';
+import type { Member } from '../servers/member.ts';
 import { formatRestarts, type Restart } from './report.ts';
 
 const { values } = parseArgs({
@@ -34,7 +32,6 @@ const basePort = 27_790;
  * affect the result.
  */
 const putEveryMs = 5;
-const healthPollMs = 5;
 /** Pause between a member's recovery and the next kill. */
 const restMs = 1_500;
 
@@ -46,7 +43,7 @@ class Puts {
   #lastMs = performance.now();
   #longestGapMs = 0;
 
-  constructor(members: readonly RestartableMember[]) {
+  constructor(members: readonly Member[]) {
     this.#clients = members.map(({ endpoint }) => new Client({ endpoints: [endpoint] }));
     this.#timer = setInterval(() => this.#put(), putEveryMs);
   }
@@ -79,56 +76,22 @@ class Puts {
   }
 }
 
-const agent = new Agent({ keepAlive: true });
-
-function httpGet(endpoint: string, path: string): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const request = get(`http://${endpoint}${path}`, { agent, timeout: 1_000 }, (response) => {
-      let text = '';
-      response.setEncoding('utf8').on('data', (piece: string) => {
-        text += piece;
-      });
-      response.once('end', () => resolve(response.statusCode === 200 ? text : undefined));
-      response.once('error', () => resolve(undefined));
-    });
-    request.once('timeout', () => request.destroy());
-    request.once('error', () => resolve(undefined));
-  });
-}
-
-async function untilHealthy({ endpoint }: RestartableMember): Promise<void> {
-  while ((await httpGet(endpoint, '/health')) === undefined) await sleep(healthPollMs);
-}
-
-async function leaderOf(members: readonly RestartableMember[]): Promise<RestartableMember> {
-  for (;;) {
-    for (const member of members) {
-      const metrics = (await httpGet(member.endpoint, '/metrics')) ?? '';
-      if (/^etcd_server_is_leader 1$/m.test(metrics)) return member;
-    }
-    await sleep(healthPollMs);
-  }
-}
-
-async function measure(kind: Kind): Promise<Restart[]> {
-  const directory = join(values.directory, kind);
-  const flags = values.flags.split(' ').filter((flag) => flag !== '');
-  const members = startTrio({ kind, directory, port: basePort, flags, program: values.program });
+async function measure(cluster: Cluster): Promise<Restart[]> {
+  const {
+    members,
+    options: { kind },
+  } = cluster;
+  const puts = new Puts(members);
   const restarts: Restart[] = [];
   try {
-    await Promise.all(members.map(untilHealthy));
-    const puts = new Puts(members);
     for (let i = 0; i < Number(values.kills); i++) {
       await sleep(restMs);
       const victim = i % 2 === 0 ? 'leader' : 'follower';
-      const leader = await leaderOf(members);
+      const leader = await cluster.leader();
       const member = victim === 'leader' ? leader : members.find((one) => one !== leader)!;
       puts.takeLongestGapMs();
       await member.kill();
-      const startedMs = performance.now();
-      member.restart();
-      await untilHealthy(member);
-      const healthyMs = performance.now() - startedMs;
+      const healthyMs = await member.start();
       await sleep(restMs);
       const restart: Restart = { kind, victim, healthyMs, longestGapMs: puts.takeLongestGapMs() };
       process.stderr.write(
@@ -136,17 +99,25 @@ async function measure(kind: Kind): Promise<Restart[]> {
       );
       restarts.push(restart);
     }
-    puts.end();
   } finally {
-    await Promise.all(members.map((member) => member.kill()));
-    if (process.env['KEEP'] === undefined) rmSync(directory, { recursive: true, force: true });
+    puts.end();
   }
   return restarts;
 }
 
+const flags = values.flags.split(' ').filter((flag) => flag !== '');
 const restarts: Restart[] = [];
 for (let round = 0; round < Number(values.rounds); round++) {
-  for (const kind of serversToCompare(values.only)) restarts.push(...(await measure(kind)));
+  for (const kind of serversToCompare(values.only)) {
+    const options = {
+      kind,
+      size: 3,
+      directory: join(values.directory, kind),
+      port: basePort,
+      flags,
+      program: values.program,
+    };
+    restarts.push(...(await withCluster(options, measure)));
+  }
 }
-agent.destroy();
 process.stdout.write(`${formatRestarts(restarts)}\n\nwritten to ${writeResults(values.output, { rows: restarts })}\n`);

@@ -1,7 +1,7 @@
 /** Formats the results of the `restarts` benchmark. */
 import { seconds } from '../common/format.ts';
 import { groupBy, markdownTable, median } from '../common/report.ts';
-import type { Kind } from '../servers/servers.ts';
+import type { Kind } from '../servers/programs.ts';
 
 export interface Restart {
   readonly kind: Kind;

@@ -1,13 +1,11 @@
 /** Starts kvd and one Redis server. With several members, all connections cross a delaying proxy. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
-import { isHealthy, killServers, memberFlags, ServerProcess } from '@quorate/test/launcher';
 import { Redis } from 'ioredis';
+import { killAll } from '../common/processes.ts';
 import { median } from '../common/report.ts';
-import { killAll } from './clusters.ts';
-import { programOf } from './servers.ts';
+import { Cluster } from './cluster.ts';
+import { startRedis } from './redis.ts';
 
 interface Servers {
   /** The ports that clients connect to. */
@@ -27,61 +25,34 @@ export interface Stores {
 }
 
 const redisPort = 28_300;
-/** Offset from the port of a server to that of its proxy. */
-const proxyOffset = 20;
+const kvdPort = redisPort + 2;
 const watchResponsesPattern = /^grpc_server_msg_sent_total\{[^}]*grpc_method="Watch"[^}]*\} (\S+)$/m;
 
 export async function startStores(members: number, directory: string): Promise<Stores> {
-  rmSync(directory, { recursive: true, force: true });
-  mkdirSync(directory, { recursive: true });
-  // The peer port of a member follows its client port.
-  const clientPorts = Array.from({ length: members }, (_, i) => redisPort + 2 + 2 * i);
-  const advertised = (port: number): number => (members > 1 ? port + proxyOffset : port);
-  const routes = [redisPort, ...clientPorts.flatMap((port) => [port, port + 1])].map(
-    (port) => `${advertised(port)}:${port}`,
-  );
+  const proxyOffset = members > 1 ? 20 : 0;
+  const ports = [redisPort, ...Array.from({ length: 2 * members }, (_, i) => kvdPort + i)];
+  const routes = ports.map((port) => `${port + proxyOffset}:${port}`);
   const proxies = members > 1 ? [fork(new URL('./delay-proxy.js', import.meta.url), routes)] : [];
-  await Promise.all(proxies.map((proxy) => once(proxy, 'message')));
-
-  const { command, args } = programOf('kvd');
-  const initialCluster = clientPorts.map((port) => `m${port}=${urlOf(advertised(port + 1))}`).join();
-  const kvds = clientPorts.map((port) => {
-    const flags = memberFlags({
-      name: `m${port}`,
-      dataDir: join(directory, `m${port}`),
-      clientUrl: urlOf(advertised(port)),
-      peerUrl: urlOf(advertised(port + 1)),
-      listenClientUrls: urlOf(port),
-      listenPeerUrls: urlOf(port + 1),
-      initialCluster,
-      logLevel: 'error',
-    });
-    return new ServerProcess([command, ...args, ...flags], join(directory, `m${port}.log`));
-  });
-  const redisFlags = ['--bind', '127.0.0.1', '--port', String(redisPort), '--dir', directory, '--appendonly', 'yes'];
-  const redis = new ServerProcess(['redis-server', ...redisFlags], join(directory, 'redis.log'));
-  const stop = async (): Promise<void> => {
-    await Promise.all([killServers([...kvds, redis]), killAll(proxies)]);
-  };
+  const started = [{ stop: () => killAll(proxies) }];
+  const stop = async (): Promise<void> => void (await Promise.all(started.map((each) => each.stop())));
   try {
-    for (const [i, kvd] of kvds.entries())
-      await kvd.waitFor('kvd healthy', 30_000, () => isHealthy(`127.0.0.1:${clientPorts[i]}`));
+    await Promise.all(proxies.map((proxy) => once(proxy, 'message')));
+    const kvd = await Cluster.start({ kind: 'kvd', size: members, directory, port: kvdPort, proxyOffset });
+    started.push(kvd);
+    const redis = await startRedis(directory, redisPort, '--appendonly', 'yes');
+    started.push(redis);
     return {
       members,
-      kvd: { ports: clientPorts.map(advertised), pids: kvds.map(({ pid }) => pid) },
-      redis: { ports: [advertised(redisPort)], pids: [redis.pid] },
-      roundTripMs: await measureRoundTripMs(advertised(redisPort)),
-      countWatchResponses: async () => (await Promise.all(clientPorts.map(watchResponsesOf))).reduce((a, b) => a + b),
+      kvd: { ports: kvd.members.map(({ port }) => port), pids: kvd.pids },
+      redis: { ports: [redisPort + proxyOffset], pids: redis.pids },
+      roundTripMs: await measureRoundTripMs(redisPort + proxyOffset),
+      countWatchResponses: () => countWatchResponses(kvd),
       stop,
     };
   } catch (error) {
     await stop();
     throw error;
   }
-}
-
-function urlOf(port: number): string {
-  return `http://127.0.0.1:${port}`;
 }
 
 async function measureRoundTripMs(port: number): Promise<number> {
@@ -99,7 +70,7 @@ async function measureRoundTripMs(port: number): Promise<number> {
   return median(samples);
 }
 
-async function watchResponsesOf(port: number): Promise<number> {
-  const metrics = await (await fetch(`${urlOf(port)}/metrics`)).text();
-  return Number(watchResponsesPattern.exec(metrics)?.[1] ?? 0);
+async function countWatchResponses({ members }: Cluster): Promise<number> {
+  const metrics = await Promise.all(members.map((member) => member.metrics()));
+  return metrics.reduce((sum, text) => sum + Number(watchResponsesPattern.exec(text)?.[1] ?? 0), 0);
 }

@@ -1,23 +1,19 @@
-/** Creates a regular client for a server, and sets up authentication for benchmarks. */
-import { readFileSync } from 'node:fs';
+/** Sets up authentication for benchmarks. */
 import { Client } from '@quorate/client';
 import { AuthenticateRequest, services } from '@quorate/proto';
-import type { Server } from './servers.ts';
+import { tlsOptionsOf } from './certificate.ts';
+import type { Cluster } from './cluster.ts';
 
 /** A user with read and write access to all keys. */
-export const benchUser = { name: 'caller', password: 'bench' } as const;
-
-/** Returns a client for the member at `endpoint`, which defaults to the leader. */
-export function clientOf({ endpoints, certificate }: Server, endpoint: string = endpoints[0]!): Client {
-  if (certificate === undefined) return new Client({ endpoints: [endpoint] });
-  const cert = readFileSync(certificate.certFile);
-  return new Client({ endpoints: [endpoint], tls: { ca: cert, cert, key: readFileSync(certificate.keyFile) } });
-}
+const benchUser = { name: 'caller', password: 'bench' } as const;
 
 /** Enables authentication and resolves with a token for {@link benchUser}. */
-export async function tokenOfUser(server: Server): Promise<string> {
+export async function tokenOfUser({ endpoints, options: { certificate } }: Cluster): Promise<string> {
   const { name, password } = benchUser;
-  const client = clientOf(server);
+  const client = new Client({
+    endpoints: endpoints.slice(0, 1),
+    ...(certificate && { tls: tlsOptionsOf(certificate) }),
+  });
   try {
     await client.auth.userAdd('root', password);
     await client.auth.roleAdd('root');

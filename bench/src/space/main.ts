@@ -5,7 +5,6 @@
  *   npm run bench -- space [--values 100,256,...] [--megabytes 4] [--only kvd] [--directory DIR]
  *     [--output DIR]
  */
-import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -14,8 +13,9 @@ import { markdownTable } from '../common/report.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { fill } from '../generator/fill.ts';
 import { serversToCompare } from '../load/side-by-side.ts';
-import type { Kind } from '../servers/servers.ts';
-import { SingleMember } from '../servers/single-member.ts';
+import { withCluster } from '../servers/cluster.ts';
+import type { Member } from '../servers/member.ts';
+import type { Kind } from '../servers/programs.ts';
 
 /** Bytes per value. */
 interface Space {
@@ -37,7 +37,7 @@ const { values } = parseArgs({
     output: { type: 'string', default: resultsDirectory },
   },
 });
-/** The load generator stalls on a request of 64 KiB or more. */
+/** Limits the values in one transaction. */
 const requestBytesMax = 60_000;
 const port = 25_894;
 
@@ -59,31 +59,25 @@ const table = markdownTable(
 );
 process.stdout.write(`${table}\n\nwritten to ${writeResults(values.output, { rows })}\n`);
 
-async function measure(kind: Kind, valueBytes: number): Promise<Space> {
-  const directory = join(values.directory, kind);
-  rmSync(directory, { recursive: true, force: true });
-  const member = new SingleMember({ kind, directory, port });
+function measure(kind: Kind, valueBytes: number): Promise<Space> {
   const keys = Math.ceil((Number(values.megabytes) * 1e6) / valueBytes);
   const putsPerTxn = Math.min(10, Math.floor(requestBytesMax / valueBytes));
-  try {
-    await member.start();
+  return withCluster({ kind, directory: join(values.directory, kind), port }, async ({ members }) => {
+    const member = members[0]!;
     await fill({ endpoint: member.endpoint, from: 0, to: keys, valueBytes, putsPerTxn });
     const written = (await bytesInUse(member)) / keys;
     await maintain(member, 'defragment');
     return { written, defragmented: (await bytesInUse(member)) / keys };
-  } finally {
-    await member.end('SIGKILL');
-    rmSync(directory, { recursive: true, force: true });
-  }
+  });
 }
 
-async function bytesInUse(member: SingleMember): Promise<number> {
+async function bytesInUse(member: Member): Promise<number> {
   // Both servers commit their pending writes before they compute a hash.
   await maintain(member, 'hash');
   return Number((await maintain(member, 'status'))['dbSizeInUse']);
 }
 
-async function maintain(member: SingleMember, method: string): Promise<Record<string, unknown>> {
+async function maintain(member: Member, method: string): Promise<Record<string, unknown>> {
   const response = await fetch(`http://${member.endpoint}/v3/maintenance/${method}`, { method: 'POST', body: '{}' });
   if (!response.ok) throw new Error(`${method} failed: ${await response.text()}`);
   return (await response.json()) as Record<string, unknown>;

@@ -14,10 +14,10 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { count, megabytes, seconds } from '../common/format.ts';
+import { memoryOf } from '../common/processes.ts';
 import { markdownTable, median } from '../common/report.ts';
-import { resultsDirectory, writeResults } from '../common/results.ts';
-import { root } from '../servers/servers.ts';
-import { SingleMember } from '../servers/single-member.ts';
+import { resultsDirectory, root, writeResults } from '../common/results.ts';
+import { Member } from '../servers/member.ts';
 import { writeRows } from './write-rows.ts';
 
 interface Startup {
@@ -43,8 +43,8 @@ const { values } = parseArgs({
 });
 const checkouts = values.baseline === undefined ? [root] : [resolve(values.baseline), root];
 const directory = join(values.directory, 'member');
-const dataDir = join(directory, 'data');
-const port = 25_896;
+const options = { kind: 'kvd', directory, port: 25_896 } as const;
+const { dataDir } = new Member(options);
 
 const rows: StartupRow[] = [];
 for (const keys of values.keys.split(',')) rows.push(...(await measure(Number(keys))));
@@ -81,12 +81,12 @@ async function measure(keys: number): Promise<StartupRow[]> {
 
 async function startAndKill(checkout: string): Promise<Startup> {
   const program = join(checkout, 'packages', 'kvd', 'bin', 'kvd.js');
-  const member = new SingleMember({ kind: 'kvd', directory, port, program });
+  const member = new Member({ ...options, program });
   rmSync(join(dataDir, 'db.index'), { force: true });
   try {
     const wallMs = await member.start();
-    return { wallMs, cpuMs: member.cpuSeconds() * 1_000, peakBytes: member.memory().peak };
+    return { wallMs, cpuMs: member.usage().cpuSeconds * 1_000, peakBytes: memoryOf(member.pid).peak };
   } finally {
-    await member.end('SIGKILL');
+    await member.kill();
   }
 }

@@ -13,15 +13,15 @@
  * The embedding applications therefore start at that size. kvd runs without Node.js flags.
  */
 import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { choose } from '../common/choose.ts';
+import { diskBytesOf, killAll, type Memory, memoryOf } from '../common/processes.ts';
 import { resultsDirectory, writeResults } from '../common/results.ts';
-import { diskOf, type Memory, memoryOf, SingleMember } from '../servers/single-member.ts';
+import { Member } from '../servers/member.ts';
 import type { StoreAddress } from './application.ts';
 import { formatSteadyMemory, type Setup, type SteadyMemoryRow, setups } from './report.ts';
 
@@ -47,35 +47,33 @@ process.stdout.write(`${formatSteadyMemory(rows)}\n\nwritten to ${writeResults(v
 async function measure(setup: Setup): Promise<SteadyMemoryRow> {
   const directory = join(values.directory, setup);
   rmSync(directory, { recursive: true, force: true });
-  const kvd = setup === 'kvd' ? new SingleMember({ kind: 'kvd', directory, port, flags: [retention] }) : undefined;
+  const kvd = setup === 'kvd' ? new Member({ kind: 'kvd', directory, port, flags: [retention] }) : undefined;
   try {
     await kvd?.start();
     const store = kvd ? { endpoint: kvd.endpoint } : { dataDir: directory, thread: setup === 'thread' };
     const { resident, anonymous } = await runApplication(store, kvd);
-    const { storeBytes } = diskOf(directory);
+    const storeBytes = diskBytesOf(directory, 'db');
     return { setup, seconds, residentBytes: resident, anonymousBytes: anonymous, storeBytes };
   } finally {
-    await kvd?.end('SIGKILL');
+    await kvd?.kill();
     rmSync(directory, { recursive: true, force: true });
   }
 }
 
 /** Returns the memory of the process that holds the member. Rejects if the application fails. */
-async function runApplication(store: StoreAddress, kvd: SingleMember | undefined): Promise<Memory> {
+async function runApplication(store: StoreAddress, kvd: Member | undefined): Promise<Memory> {
   const execArgv = kvd === undefined ? [fullYoungGeneration] : [];
   const child = fork(new URL('application.js', import.meta.url), [JSON.stringify(store)], { execArgv });
-  const exited = once(child, 'exit');
   const samples: Memory[] = [];
   try {
     while (samples.length < seconds) {
       await sleep(1_000);
       if (child.exitCode !== null || child.signalCode !== null)
         throw new Error(`the application exited with ${child.exitCode ?? child.signalCode}`);
-      samples.push(kvd?.memory() ?? memoryOf(child.pid!));
+      samples.push(memoryOf(kvd?.pid ?? child.pid!));
     }
   } finally {
-    child.kill('SIGKILL');
-    await exited;
+    await killAll([child]);
   }
   return samples.slice(-Math.ceil(seconds * measuredShare)).reduce((a, b) => (b.resident > a.resident ? b : a));
 }
