@@ -11,7 +11,7 @@ import { AlarmGuard } from './alarm-guard.ts';
 import type { Applier, Outcome } from './applier.ts';
 import { knownLeases } from './testing/arbitraries.ts';
 import { bytes, del, get, op, put, txn } from './testing/requests.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
+import { dump, TestStateMachine } from './testing/test-state-machine.ts';
 
 const alarm = { memberID: 5n, alarm: AlarmType.NOSPACE };
 const activate = AlarmRequest.create({ ...alarm, action: AlarmRequestAlarmAction.ACTIVATE });
@@ -90,15 +90,15 @@ test('a member’s database size does not affect what it applies', async () => {
   large.backend.sizeInUseBytes = () => 2 ** 50;
   large.backend.sizeBytes = () => 2 ** 50;
   for (const machine of [small, large]) machine.do({ put: put('a', heavy) });
-  expect(large.backend.dump()).toBe(small.backend.dump());
+  expect(dump(large.backend)).toBe(dump(small.backend));
   expect(large.alarms.list()).toEqual([]);
 });
 
 test('a NOSPACE alarm still rejects requests after a restart', async () => {
   const machine = await TestStateMachine.open();
   machine.do({ alarm: activate });
-  machine.backend.commit();
-  const restarted = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
+  await machine.commit();
+  const restarted = await machine.afterCrash();
   expect(restarted.propose({ put: put('a') })).toEqual(new KvError('noSpace'));
   expect(restarted.do({ range: get('a', bytes('\0').toString()) }).revision).toBe(1);
 });

@@ -22,7 +22,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readConsistentIndex } from './consistent-index.ts';
 import { del, get, op, put, txn } from './testing/requests.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
+import { dump, TestStateMachine } from './testing/test-state-machine.ts';
 
 const request = (fields: Partial<InternalRaftRequest>, header: Partial<RequestHeader> = {}): Buffer =>
   InternalRaftRequest.encode(InternalRaftRequest.create({ header: RequestHeader.create(header), ...fields }));
@@ -121,15 +121,15 @@ describe('an entry from a newer version stops the member before it is applied', 
   test.each(Object.keys(later))('%s', async (name) => {
     const machine = await TestStateMachine.open();
     machine.do({ put: put('before') });
-    machine.backend.commit();
+    await machine.commit();
     const { type, data, said } = later[name]!;
     const unknown = entry(2, data, type);
     expect(() => machine.loop.apply([unknown])).toThrow(UnsupportedError);
     expect(() => machine.loop.apply([unknown, entry(3, request({ put: put('a') }))])).toThrow(FatalError);
     expect(machine.loop.appliedIndex).toBe(1);
-    expect(() => machine.backend.commit()).toThrow(FatalError);
+    await expect(machine.commit()).rejects.toThrow(FatalError);
 
-    const restarted = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
+    const restarted = await machine.afterCrash();
     const text = `written by a later version: ${said}; install a version that knows it`;
     expect(() => restarted.loop.apply([unknown])).toThrow(text);
     expect(restarted.loop.appliedIndex).toBe(1);
@@ -205,12 +205,14 @@ describe('answers', () => {
   test('an entry is fully staged before its caller gets the response', async () => {
     const machine = await TestStateMachine.open();
     const set = machine.results.set.bind(machine.results);
+    let committed: Promise<void> | undefined;
     machine.results.set = (id, result) => {
-      machine.backend.commit();
+      committed = machine.commit();
       return set(id, result);
     };
     machine.do({ put: put('a') });
-    expect(readConsistentIndex(machine.backend.afterCrash()).index).toBe(1);
+    await committed;
+    expect(readConsistentIndex((await machine.afterCrash()).backend).index).toBe(1);
   });
 });
 
@@ -331,16 +333,16 @@ describe('an unexpected error is fatal and commits nothing of the entry', () => 
   ])('%s', async (_name, sabotage) => {
     const machine = await TestStateMachine.open();
     machine.do({ put: put('a') });
-    machine.backend.commit();
-    const before = machine.backend.dump();
+    await machine.commit();
+    const before = dump(machine.backend);
     sabotage(machine);
     expect(() => machine.loop.apply([putEntry])).toThrow(FatalError);
     expect(machine.results.has(5)).toBe(false);
-    expect(machine.backend.dump()).toBe(before);
-    expect(() => machine.backend.commit()).toThrow(FatalError);
+    expect(dump(machine.backend)).toBe(before);
+    await expect(machine.commit()).rejects.toThrow(FatalError);
     expect(() => machine.loop.apply([putEntry])).toThrow(FatalError);
 
-    const restarted = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
+    const restarted = await machine.afterCrash();
     restarted.loop.apply([putEntry]);
     expect(restarted.store.currentRevision).toBe(3);
     expect(restarted.results.get(5)).toMatchObject({ revision: 3 });
@@ -361,7 +363,7 @@ describe('an unexpected error is fatal and commits nothing of the entry', () => 
   ])('reports bytes that do not decode as %s as corruption', async (_name, type) => {
     const machine = await TestStateMachine.open();
     expect(() => machine.loop.apply([entry(1, Buffer.from([0xff, 0xff]), type)])).toThrow(CorruptionError);
-    expect(machine.backend.dump()).toBe('');
+    expect(dump(machine.backend)).toBe('');
   });
 });
 

@@ -4,7 +4,7 @@ import { ConfState } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ConsistentIndex, readConsistentIndex } from './consistent-index.ts';
-import { TestBackend } from './testing/test-backend.ts';
+import { emptyBackend } from './testing/test-state-machine.ts';
 
 const large = 2 ** 52;
 
@@ -16,12 +16,12 @@ function rowOf(index: number, term: number): Buffer {
   return Buffer.concat([row, row.map((byte) => ~byte)]);
 }
 
-test('a new store is at index 0', () => {
-  expect(readConsistentIndex(new TestBackend())).toEqual({ index: 0, term: 0, confState: ConfState.create() });
+test('a new store is at index 0', async () => {
+  expect(readConsistentIndex(await emptyBackend())).toEqual({ index: 0, term: 0, confState: ConfState.create() });
 });
 
-test('writes the index only when staged, and only once per change', () => {
-  const backend = new TestBackend();
+test('writes the index only when staged, and only once per change', async () => {
+  const backend = await emptyBackend();
   const index = new ConsistentIndex(backend);
   index.stage();
   expect(backend.stagedCount).toBe(0);
@@ -34,7 +34,7 @@ test('writes the index only when staged, and only once per change', () => {
 });
 
 test('the store and its views return the last staged index', async () => {
-  const backend = new TestBackend();
+  const backend = await emptyBackend();
   const index = new ConsistentIndex(backend);
   index.moveTo({ index: 1, term: 3 });
   index.setConfState(ConfState.create({ voters: [1n, 2n ** 64n - 1n], learners: [3n] }));
@@ -48,10 +48,10 @@ test('the store and its views return the last staged index', async () => {
   expect({ index: reopened.index, term: reopened.term, confState: reopened.confState }).toEqual(stands);
 });
 
-test('indexes and terms of any size round-trip', () => {
-  fc.assert(
-    fc.property(fc.integer({ min: 1, max: large }), fc.integer({ min: 1, max: large }), (index, term) => {
-      const backend = new TestBackend();
+test('indexes and terms of any size round-trip', async () => {
+  await fc.assert(
+    fc.asyncProperty(fc.integer({ min: 1, max: large }), fc.integer({ min: 1, max: large }), async (index, term) => {
+      const backend = await emptyBackend();
       backend.put(buckets.meta, 'consistent_index', rowOf(index - 1, term));
       const stands = new ConsistentIndex(backend);
       stands.moveTo({ index, term });
@@ -66,8 +66,8 @@ test.each([
   ['stays', { index: 1, term: 1 }],
   ['decreases', { index: 0, term: 1 }],
   ['has a lower term', { index: 2, term: 0 }],
-])('an index that %s is an error and stages nothing', (_name, to) => {
-  const backend = new TestBackend();
+])('an index that %s is an error and stages nothing', async (_name, to) => {
+  const backend = await emptyBackend();
   const index = new ConsistentIndex(backend);
   index.moveTo({ index: 1, term: 1 });
   expect(() => index.moveTo(to)).toThrow(FatalError);
@@ -80,22 +80,22 @@ test.each([
   ['too long', Buffer.concat([rowOf(7, 1), Buffer.alloc(1)])],
   ['missing its inverted copy', rowOf(7, 1).subarray(0, 16)],
   ['beyond the safe integer range', Buffer.concat([Buffer.alloc(16, 0xff), Buffer.alloc(16)])],
-])('a stored index that is %s is corruption', (_name, row) => {
-  const backend = new TestBackend();
+])('a stored index that is %s is corruption', async (_name, row) => {
+  const backend = await emptyBackend();
   backend.put(buckets.meta, 'consistent_index', row);
   expect(() => readConsistentIndex(backend)).toThrow(CorruptionError);
 });
 
-test('a flipped bit in the stored index, or a configuration without an index, is corruption', () => {
+test('a flipped bit in the stored index, or a configuration without an index, is corruption', async () => {
   const row = rowOf(1_000, 7);
   for (let bit = 0; bit < row.length * 8; bit++) {
-    const backend = new TestBackend();
+    const backend = await emptyBackend();
     const flipped = Buffer.from(row);
     flipped[bit >>> 3]! ^= 1 << (bit & 7);
     backend.put(buckets.meta, 'consistent_index', flipped);
     expect(() => readConsistentIndex(backend)).toThrow(CorruptionError);
   }
-  const backend = new TestBackend();
+  const backend = await emptyBackend();
   const index = new ConsistentIndex(backend);
   index.moveTo({ index: 1, term: 1 });
   index.stage();

@@ -9,12 +9,9 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { knownLeases } from './testing/arbitraries.ts';
 import { logs } from './testing/logs.ts';
-import { TestBackend } from './testing/test-backend.ts';
-import { TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
+import { dump, emptyBackend, TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
 
-function open<Behind extends Backend = TestBackend>(
-  options: TestStateMachineOptions<Behind>,
-): Promise<TestStateMachine<Behind>> {
+function open(options: TestStateMachineOptions): Promise<TestStateMachine> {
   return TestStateMachine.open({ leases: knownLeases, ...options });
 }
 
@@ -34,53 +31,65 @@ async function statesOf(log: readonly Entry[]): Promise<string[]> {
  * as real code could.
  */
 class Fate implements CrashPoints {
-  readonly #backend: TestBackend;
+  #backend: Backend | undefined;
   readonly #diesAt: number;
   readonly #commitsAt: (moment: number) => boolean;
   moments = 0;
 
-  constructor(backend: TestBackend, diesAt: number, commitsAt: (moment: number) => boolean) {
-    this.#backend = backend;
+  constructor(diesAt: number, commitsAt: (moment: number) => boolean) {
     this.#diesAt = diesAt;
     this.#commitsAt = commitsAt;
   }
 
   hit(): void {
     this.#moment();
-    if (this.#commitsAt(this.moments)) this.#backend.commit();
+    if (this.#commitsAt(this.moments)) this.#backend?.commit();
   }
 
-  watch(): void {
-    this.#backend.beforeOperation = () => this.#moment();
+  watch(backend: Backend): void {
+    this.#backend = backend;
+    for (const name of ['get', 'range', 'visit', 'put', 'putAll', 'remove'] as const) {
+      const operation = backend[name];
+      backend[name] = (...args: unknown[]) => {
+        this.#moment();
+        return Reflect.apply(operation, backend, args);
+      };
+    }
   }
 
   #moment(): void {
     this.moments++;
-    if (this.moments === this.#diesAt) {
-      this.#backend.beforeOperation = () => {};
-      throw new SimulatedCrash('somewhere');
-    }
+    if (this.moments === this.#diesAt) throw new SimulatedCrash('somewhere');
   }
 }
 
 /**
  * Applies the log in batches of `batch`, with compaction in between, until the crash. Returns the
- * number of points passed.
+ * stores that a restart finds.
  */
-async function live(log: readonly Entry[], backend: TestBackend, fate: Fate, batch: number): Promise<void> {
-  const machine = await open({ backend, crash: fate });
-  fate.watch();
+async function live(log: readonly Entry[], fate: Fate, batch: number): Promise<MemoryBackendFactory> {
+  // A commit is durable as soon as it starts, so a crash in the same call keeps it.
+  const stores = new MemoryBackendFactory({ schedule: (_step, run) => run() });
+  const machine = await open({ stores, crash: fate });
+  fate.watch(machine.backend);
   try {
     for (let at = 0; at < log.length; at += batch) {
       machine.loop.apply(log.slice(at, at + batch));
-      machine.settle();
-      // Background work reports errors instead of throwing them.
-      if (machine.fatals.length > 0) throw machine.fatals[0];
+      do {
+        await commitsFinished();
+        // Background work reports errors instead of throwing them.
+        if (machine.fatals.length > 0) throw machine.fatals[0];
+      } while (machine.clock.step());
     }
   } catch (error) {
     if (!isCrash(error)) throw error;
   }
-  backend.beforeOperation = () => {};
+  return stores.durableCopy();
+}
+
+/** Lets the backend notice that a commit is done and start the next queued one, which takes microtasks. */
+async function commitsFinished(): Promise<void> {
+  for (let i = 0; i < 5; i++) await Promise.resolve();
 }
 
 /** The loop wraps a crash inside the store, as it does any error there. */
@@ -99,13 +108,10 @@ test('a crash at any operation leaves a log prefix applied, and replay reaches t
       async (log, batch, every) => {
         const states = await statesOf(log);
         const commitsAt = (moment: number): boolean => moment % every === 0;
-        const whole = new TestBackend();
-        const lifetime = new Fate(whole, Number.POSITIVE_INFINITY, commitsAt);
-        await live(log, whole, lifetime, batch);
+        const lifetime = new Fate(Number.POSITIVE_INFINITY, commitsAt);
+        await live(log, lifetime, batch);
         for (let diesAt = 1; diesAt <= lifetime.moments; diesAt++) {
-          const backend = new TestBackend();
-          await live(log, backend, new Fate(backend, diesAt, commitsAt), batch);
-          const restarted = await open({ backend: backend.afterCrash() });
+          const restarted = await open({ stores: await live(log, new Fate(diesAt, commitsAt), batch) });
           expect(restarted.describe()).toBe(states[restarted.loop.appliedIndex]);
           restarted.loop.apply(log);
           restarted.settle();
@@ -122,7 +128,7 @@ test('a crash at any operation leaves a log prefix applied, and replay reaches t
 test('writes the index exactly once per call', async () => {
   await fc.assert(
     fc.asyncProperty(logs(12), fc.integer({ min: 1, max: 5 }), async (log, batch) => {
-      const backend = new TestBackend();
+      const backend = await emptyBackend();
       const written: number[] = [];
       const put = backend.put.bind(backend);
       backend.put = (bucket, key, value) => {
@@ -135,7 +141,7 @@ test('writes the index exactly once per call', async () => {
         machine.loop.apply(log.slice(at, at + batch));
         last.push(Math.min(at + batch, log.length));
         machine.settle();
-        machine.backend.commit();
+        await machine.commit();
       }
       await open({ backend });
       expect(written).toEqual(last);
@@ -153,8 +159,8 @@ test('a failed entry commits nothing from its batch, and a restart reapplies the
   const bad: Entry = { index: 3, term: 1, type: EntryType.ENTRY_NORMAL, data: Buffer.from([0xff]) };
   const machine = await open({});
   expect(() => machine.loop.apply([good(1), good(2), bad, good(4)])).toThrow(CorruptionError);
-  expect(() => machine.backend.commit()).toThrow(CorruptionError);
-  const restarted = await open({ backend: machine.backend.afterCrash() });
+  await expect(machine.commit()).rejects.toThrow(CorruptionError);
+  const restarted = await machine.afterCrash({ leases: knownLeases });
   expect(restarted.loop.appliedIndex).toBe(0);
   restarted.loop.apply([good(1), good(2)]);
   expect(restarted.store.currentRevision).toBe(3);
@@ -170,11 +176,10 @@ test('a power failure during commits also leaves a log prefix applied', async ()
       const machine = await open({ backend: await stores.open('db') });
       for (const action of actions) {
         if (action === 'apply') machine.loop.apply(log.slice(machine.loop.appliedIndex, machine.loop.appliedIndex + 1));
-        else if (action === 'ask') machine.backend.commit();
+        else if (action === 'ask') void machine.commit();
         else if (action === 'settle') machine.settle();
         else steps.shift()?.();
-        // The next queued commit starts on a microtask.
-        for (let i = 0; i < 5; i++) await Promise.resolve();
+        await commitsFinished();
       }
       stores.crash({ keepUnflushed });
       const restarted = await open({ backend: await stores.open('db') });
@@ -195,10 +200,10 @@ test('two members that apply the same log store identical bytes, regardless of t
       for (const entry of log) one.loop.apply([entry]);
       for (let at = 0; at < log.length; at += batch) two.loop.apply(log.slice(at, at + batch));
       expect(two.describe()).toBe(one.describe());
-      expect(two.backend.dump()).toBe(one.backend.dump());
+      expect(dump(two.backend)).toBe(dump(one.backend));
       one.settle();
       two.settle();
-      expect(two.backend.dump()).toBe(one.backend.dump());
+      expect(dump(two.backend)).toBe(dump(one.backend));
       expect([...one.fatals, ...two.fatals]).toEqual([]);
     }),
     { numRuns: scaled(100) },
@@ -213,8 +218,8 @@ test('a restart between any two entries changes nothing', async () => {
       for (const [i, entry] of log.entries()) {
         machine.loop.apply([entry]);
         machine.settle();
-        machine.backend.commit();
-        machine = await open({ backend: machine.backend.afterCrash() });
+        await machine.commit();
+        machine = await machine.afterCrash({ leases: knownLeases });
         expect(machine.describe()).toBe(states[i + 1]);
       }
     }),

@@ -43,8 +43,8 @@ const codeOf = (result: ApplyResult): string => (result instanceof KvError ? res
 const send = (requestId: RequestId, request: Request): string => codeOf(machine.propose({ ...request, requestId }));
 
 async function restart(): Promise<void> {
-  machine.backend.commit();
-  machine = await TestStateMachine.open({ backend: machine.backend.afterCrash(), leases: [7n] });
+  await machine.commit();
+  machine = await machine.afterCrash({ leases: [7n] });
 }
 
 function putIfAbsent(key: string): Request {
@@ -70,7 +70,7 @@ describe.for([
 
     expect(retry()).toEqual(original);
     machine.do({ compaction: { revision, physical: false } });
-    machine.backend.commit();
+    await machine.commit();
     expect(retry()).toEqual(original);
     await restart();
     expect(retry()).toEqual(original);
@@ -93,9 +93,9 @@ test('a member without the caller stores the result of a write that takes severa
 
 test('a crash loses a write together with its record', async () => {
   const id = open();
-  machine.backend.commit();
+  await machine.commit();
   send(id, { put: put('a') });
-  machine = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
+  machine = await machine.afterCrash();
   expect([send(retryOf(id), { put: put('a') }), machine.store.currentRevision]).toEqual(['ok', 2]);
 });
 
@@ -216,7 +216,7 @@ describe('limits', () => {
         expect(machine.sessions.sizeBytes).toBeLessThanOrEqual(bytesMax);
         if (restarts && rest.restarts) await restart();
       }
-      machine.backend.commit();
+      await machine.commit();
       return { applied, size: machine.sessions.sizeBytes, rows: machine.backend.range(buckets.sessions, { from: '' }) };
     };
     const property = fc.asyncProperty(fc.array(step, { maxLength: 40, size: 'max' }), async (steps) => {

@@ -1,11 +1,11 @@
-import { buckets } from '@quorate/backend';
+import { type Backend, buckets } from '@quorate/backend';
 import { CorruptionError } from '@quorate/base';
 import { type Codec, KvError, type KvErrorCode, Member, MemberAttributesSet, MemberRecord } from '@quorate/proto';
 import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { MembershipChange } from './membership-change.ts';
 import { MembershipStore, withHistoryMark, withNewClusterMark } from './membership-store.ts';
-import { TestBackend } from './testing/test-backend.ts';
+import { dump, emptyBackend } from './testing/test-state-machine.ts';
 
 const record = (id: bigint, more: Partial<MemberRecord> = {}): MemberRecord =>
   MemberRecord.create({ id, peerUrls: [`http://m${id}`], ...more });
@@ -15,12 +15,12 @@ const add = (id: bigint, more: Partial<MemberRecord> = {}, learnersMax = 0): Mem
   learnersMax,
 });
 
-let backend: TestBackend;
+let backend: Backend;
 let members: MembershipStore;
 
 /** Members 1 and 2, learner 3; 4 was removed. */
-beforeEach(() => {
-  backend = new TestBackend();
+beforeEach(async () => {
+  backend = await emptyBackend();
   members = MembershipStore.open(backend);
   for (const id of [2n, 1n, 4n]) change(add(id));
   change(add(3n, { isLearner: true }));
@@ -58,9 +58,9 @@ describe('invalid changes', () => {
     ['exceeding the learner limit', add(5n, { isLearner: true }, 1), 'tooManyLearners'],
     ['URLs that another member uses', { kind: 'update', id: 1n, peerUrls: ['http://m2'] }, 'peerUrlExist'],
   ])('%s', (_name, one, code) => {
-    const before = backend.dump();
+    const before = dump(backend);
     expect(() => members.check(one)).toThrow(new KvError(code));
-    expect(backend.dump()).toBe(before);
+    expect(dump(backend)).toBe(before);
   });
 });
 
@@ -104,12 +104,12 @@ test('promotes a learner, and replaces peer URLs even if they overlap the member
 });
 
 test('ignores attributes from a removed member and rejects those from an unknown one', () => {
-  const before = backend.dump();
+  const before = dump(backend);
   members.setAttributes(MemberAttributesSet.create({ memberId: 4n, name: 'late' }));
   expect(() => members.setAttributes(MemberAttributesSet.create({ memberId: 9n }))).toThrow(
     new KvError('memberNotFound'),
   );
-  expect(backend.dump()).toBe(before);
+  expect(dump(backend)).toBe(before);
 });
 
 test('persists the cluster version', () => {
@@ -156,9 +156,9 @@ describe('the minimum kvd version', () => {
 
   test('stops an older member, both when it is set and when the store is opened', () => {
     const text = 'written by a later version: the cluster needs kvd 0.2.0; install a version that knows it';
-    const before = backend.dump();
+    const before = dump(backend);
     expect(() => MembershipStore.open(backend, '0.1.9').setClusterVersion('3.6.0+kvd.0.2.0')).toThrow(text);
-    expect(backend.dump()).toBe(before);
+    expect(dump(backend)).toBe(before);
     kvd2().setClusterVersion('3.6.0+kvd.0.2.0');
     expect(() => MembershipStore.open(backend, '0.1.9')).toThrow(text);
   });
@@ -186,7 +186,7 @@ test('list() returns a copy', () => {
   expect(members.get(1n)?.peerURLs).toEqual(['http://m1']);
 });
 
-test('the backend matches the in-memory state after any sequence of accepted changes', () => {
+test('the backend matches the in-memory state after any sequence of accepted changes', async () => {
   const id = fc.bigInt({ min: 1n, max: 5n }).map((small) => (small === 5n ? 2n ** 64n - 1n : small));
   const url = fc.constantFrom('http://a', 'http://b', 'http://c');
   const changes: fc.Arbitrary<MembershipChange> = fc.oneof(
@@ -199,9 +199,9 @@ test('the backend matches the in-memory state after any sequence of accepted cha
       .tuple(id, fc.array(url, { maxLength: 2 }))
       .map(([one, peerUrls]) => ({ kind: 'update', id: one, peerUrls }) as const),
   );
-  fc.assert(
-    fc.property(fc.array(changes), (history) => {
-      const kept = new TestBackend();
+  await fc.assert(
+    fc.asyncProperty(fc.array(changes), async (history) => {
+      const kept = await emptyBackend();
       const store = MembershipStore.open(kept);
       for (const one of history) {
         try {

@@ -17,7 +17,7 @@ import { RangeScan, rangeParts } from './range.ts';
 import { RowSorter } from './row-sorter.ts';
 import { knownLeases, txnRequests } from './testing/arbitraries.ts';
 import { bytes, del, get, op, put, txn } from './testing/requests.ts';
-import { TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
+import { dump, TestStateMachine, type TestStateMachineOptions } from './testing/test-state-machine.ts';
 
 type Request = Partial<InternalRaftRequest>;
 
@@ -94,8 +94,8 @@ test('members store the same results whether they build a whole response or stop
         for (const key of ['a', 'b', 'ab']) machine.propose({ put: put(key, key.repeat(20)) });
         const id = openSession(machine, 16 * resultBytesMax);
         for (const [slot, request] of history.entries()) machine.propose({ txn: request, requestId: { ...id, slot } });
-        machine.backend.commit();
-        states.push(machine.backend.dump());
+        await machine.commit();
+        states.push(dump(machine.backend));
       }
       expect(new Set(states).size).toBe(1);
     }),

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { knownLeases } from './testing/arbitraries.ts';
 import { logs } from './testing/logs.ts';
 import { del, op, put, txn } from './testing/requests.ts';
-import { TestStateMachine } from './testing/test-state-machine.ts';
+import { dump, TestStateMachine } from './testing/test-state-machine.ts';
 
 /** Two keys per step and one step per slice. */
 const slice = { ms: 0, keys: 2 };
@@ -14,7 +14,7 @@ const keys = Array.from({ length: 12 }, (_, i) => `k${String(i).padStart(2, '0')
 async function filled(): Promise<TestStateMachine> {
   const machine = await TestStateMachine.open({ slice });
   for (const key of keys) machine.do({ put: put(key, key) });
-  machine.backend.commit();
+  await machine.commit();
   return machine;
 }
 
@@ -45,18 +45,18 @@ test.each([
     slices++;
     expect(machine.loop.isWithinEntry).toBe(true);
     expect(machine.describe()).toBe(before);
-    machine.backend.commit();
-    const restarted = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
+    await machine.commit();
+    const restarted = await machine.afterCrash();
     expect(restarted.describe()).toBe(before);
   }
   expect(slices).toBeGreaterThan(8);
   expect(machine.loop).toMatchObject({ appliedIndex: 14, isWithinEntry: false });
   expect([...machine.results.keys()].slice(-2)).toEqual([50, 51]);
 
-  const atOnce = await TestStateMachine.open({ backend: machine.backend.afterCrash() });
+  const atOnce = await machine.afterCrash();
   atOnce.loop.apply(entries);
   expect(machine.describe()).toBe(atOnce.describe());
-  expect(machine.backend.dump()).toBe(atOnce.backend.dump());
+  expect(dump(machine.backend)).toBe(dump(atOnce.backend));
   expect(machine.results.get(50)).toEqual(atOnce.results.get(50));
 });
 
@@ -88,7 +88,7 @@ test('incremental and one-step apply produce the same state and responses for an
       const sliced = await TestStateMachine.open({ leases: knownLeases, slice: { ms: 0, keys: keysMax } });
       atOnce.loop.apply(log);
       while (!sliced.loop.apply(log));
-      expect(sliced.backend.dump()).toBe(atOnce.backend.dump());
+      expect(dump(sliced.backend)).toBe(dump(atOnce.backend));
       expect([...sliced.results]).toEqual([...atOnce.results]);
     }),
     { numRuns: 100 },

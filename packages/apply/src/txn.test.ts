@@ -17,7 +17,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { BackendApplier } from './backend-applier.ts';
 import { knownLeases, txnRequests } from './testing/arbitraries.ts';
 import { bytes, nestedTxn, op, put, txn } from './testing/requests.ts';
-import { TestLeases, TestStateMachine, testPrefix } from './testing/test-state-machine.ts';
+import { dump, TestLeases, TestStateMachine, testPrefix } from './testing/test-state-machine.ts';
 import { readonlyTxnResponse } from './txn.ts';
 
 let machine: TestStateMachine;
@@ -228,9 +228,9 @@ test('a transaction has the same effect whether or not a caller is waiting', asy
         const one = await TestStateMachine.open({ leases: knownLeases });
         for (const key of ['a', 'b', 'ab']) one.do({ put: put(key, key) });
         if (compactTo > 0) one.do({ compaction: { revision: compactTo, physical: false } });
-        const applier = new BackendApplier({ ...one, leases: new TestLeases(knownLeases) });
+        const applier = new BackendApplier({ ...one, leases: new TestLeases(knownLeases, one.backend) });
         outcomes.push(history.map((request) => outcomeOf(applier, request, responseBytesMax)));
-        states.push(one.backend.dump());
+        states.push(dump(one.backend));
       }
       expect(outcomes[1]).toEqual(outcomes[0]);
       expect(states[1]).toBe(states[0]);

@@ -1,6 +1,6 @@
-/** A standalone replicated state machine on a test backend, driven one entry at a time. */
+/** A standalone replicated state machine on the memory backend, driven one entry at a time. */
 import { AuthStore } from '@quorate/auth';
-import { type Backend, buckets } from '@quorate/backend';
+import { allBuckets, type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
 import {
   type CrashPoints,
   type Key,
@@ -32,11 +32,12 @@ import { MembershipStore } from '../membership-store.ts';
 import { rangeResponse } from '../range.ts';
 import type { Applied, ApplyResult } from '../response.ts';
 import { WriteSessions } from '../write-sessions.ts';
-import { TestBackend } from './test-backend.ts';
 
-export interface TestStateMachineOptions<Behind extends Backend = TestBackend> {
-  /** Default: an empty TestBackend. */
-  readonly backend?: Behind;
+export interface TestStateMachineOptions {
+  /** Holds the store, which is named `db`. Default: a new factory. */
+  readonly stores?: MemoryBackendFactory;
+  /** The store, if the caller has already opened it. */
+  readonly backend?: Backend;
   readonly memberId?: MemberId;
   readonly crash?: CrashPoints;
   readonly leases?: readonly LeaseId[];
@@ -61,7 +62,7 @@ export class TestLeases implements LeaseTable {
   readonly #backend: Backend;
   readonly #keys: readonly Key[];
 
-  constructor(ids: readonly LeaseId[] = [], backend: Backend = new TestBackend(), keys: readonly Key[] = []) {
+  constructor(ids: readonly LeaseId[], backend: Backend, keys: readonly Key[] = []) {
     this.#first = new Set(ids);
     this.#backend = backend;
     this.#keys = keys;
@@ -99,8 +100,9 @@ export const testPrefix: ReturnType<typeof encodeHeaderPrefix> = encodeHeaderPre
 /** A range request for all keys. */
 const everything: RangeRequest = RangeRequest.create({ key: Buffer.from([0]), rangeEnd: Buffer.from([0]) });
 
-export class TestStateMachine<Behind extends Backend = TestBackend> {
-  readonly backend: Behind;
+export class TestStateMachine {
+  readonly stores: MemoryBackendFactory;
+  readonly backend: Backend;
   readonly store: Store;
   readonly alarms: AlarmStore;
   readonly members: MembershipStore;
@@ -119,13 +121,15 @@ export class TestStateMachine<Behind extends Backend = TestBackend> {
   #nextId = 1;
 
   private constructor(parts: {
-    backend: Behind;
+    stores: MemoryBackendFactory;
+    backend: Backend;
     store: Store;
     clock: ManualClock;
     fatals: unknown[];
-    options: TestStateMachineOptions<Behind>;
+    options: TestStateMachineOptions;
   }) {
-    const { backend, store, clock, fatals, options } = parts;
+    const { stores, backend, store, clock, fatals, options } = parts;
+    this.stores = stores;
     this.backend = backend;
     this.store = store;
     this.clock = clock;
@@ -141,7 +145,7 @@ export class TestStateMachine<Behind extends Backend = TestBackend> {
       store,
       alarms: this.alarms,
       members: this.members,
-      leases: new TestLeases(options.leases, backend, options.leaseKeys),
+      leases: new TestLeases(options.leases ?? [], backend, options.leaseKeys),
       auth: this.auth,
       sessions: this.sessions,
       authListener: {
@@ -166,10 +170,9 @@ export class TestStateMachine<Behind extends Backend = TestBackend> {
     });
   }
 
-  static async open<Behind extends Backend = TestBackend>(
-    options: TestStateMachineOptions<Behind> = {},
-  ): Promise<TestStateMachine<Behind>> {
-    const backend = options.backend ?? (new TestBackend() as Backend as Behind);
+  static async open(options: TestStateMachineOptions = {}): Promise<TestStateMachine> {
+    const { stores = new MemoryBackendFactory() } = options;
+    const backend = options.backend ?? (await stores.open('db'));
     const clock = new ManualClock();
     const fatals: unknown[] = [];
     const opening = Store.open({
@@ -192,7 +195,17 @@ export class TestStateMachine<Behind extends Backend = TestBackend> {
       clock.drain();
       await Promise.resolve();
     }
-    return new TestStateMachine({ backend, store: await opening, clock, fatals, options });
+    return new TestStateMachine({ stores, backend, store: await opening, clock, fatals, options });
+  }
+
+  /** Opens what a restart would find if the process crashed now. This machine keeps running. */
+  afterCrash(options: TestStateMachineOptions = {}): Promise<TestStateMachine> {
+    return TestStateMachine.open({ ...options, stores: this.stores.durableCopy() });
+  }
+
+  /** Resolves once the staged rows are durable. */
+  commit(): Promise<void> {
+    return this.backend.commit().durable;
   }
 
   /** Builds the entry that follows the last applied one. */
@@ -237,6 +250,20 @@ export class TestStateMachine<Behind extends Backend = TestBackend> {
     }
     return lines.join('\n');
   }
+}
+
+export function emptyBackend(): Promise<Backend> {
+  return new MemoryBackendFactory().open('db');
+}
+
+/** Returns every row, including staged ones, as text. */
+export function dump(backend: Backend): string {
+  const lines = allBuckets.flatMap((bucket) =>
+    backend
+      .range(bucket, { from: '' })
+      .map(({ key, value }) => `${bucket.name} ${Buffer.from(key, 'latin1').toString('hex')} ${value.toString('hex')}`),
+  );
+  return lines.join('\n');
 }
 
 /** A simple checksum for tests. */
