@@ -164,13 +164,13 @@ describe('subscribe', () => {
     for (const message of [1, 2, 3]) await run(publish(db, 'a', message));
     await cluster.clock.run(20_000);
     expect(received).toEqual([1]);
-    // Five of these fill the watch's buffer, because the fake cluster also sends each previous value.
+    // Eight of these fill the watch's buffer of 8 MiB.
     for (let i = 0; i < 10; i++) await run(publish(db, 'a', Buffer.alloc(1024 * 1024)));
     cluster.compact();
     gate.resolve();
     await cluster.clock.run(1_000);
     await run(publish(db, 'a', 4));
-    expect(received).toEqual([1, 2, 3, ...Array(5).fill('large'), 'gap', 4]);
+    expect(received).toEqual([1, 2, 3, ...Array(8).fill('large'), 'gap', 4]);
   });
 
   test('stops in the middle of a write when it is closed or its signal is aborted', async () => {

@@ -3,7 +3,7 @@ import { scaled } from '@quorate/base/testing';
 import { SnapshotResponse } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { FakeCluster, Write } from '../testing/fake-cluster.ts';
+import type { BackedUpCluster, Write } from '../testing/backed-up-cluster.ts';
 import { copyOf, replaceChange, restoredFrom, TestBackup } from '../testing/test-backup.ts';
 import { endOfSeries, listSeries } from './catalog.ts';
 import type { BackupFile } from './file-names.ts';
@@ -29,7 +29,7 @@ async function revisionsOf(disk: Parameters<typeof listSeries>[0]): Promise<numb
 /** Restores a revision, and compares it with what the cluster had. */
 async function expectRevision(
   disk: Parameters<typeof listSeries>[0],
-  cluster: FakeCluster,
+  cluster: BackedUpCluster,
   revision: number,
 ): Promise<void> {
   const restored = await restoredFrom(disk, { revision });
@@ -78,7 +78,7 @@ describe('any history with any interruptions', () => {
             if (one.kind === 'write') cluster.write(one.writes);
             else if (one.kind === 'wait') await clock.run(one.ms);
             else if (one.kind === 'compact') cluster.compact(cluster.revision - one.back);
-            else if (one.kind === 'revoke') cluster.revoke(one.lease);
+            else if (one.kind === 'revoke') cluster.endLease(one.lease);
             else if (one.kind === 'crash') {
               if (isRunning) backup.crash(new SeededRandom(one.seed));
               isRunning = false;

@@ -2,7 +2,7 @@ import { SeededRandom, UnsupportedError } from '@quorate/base';
 import { applyEdits, edits, scaled } from '@quorate/base/testing';
 import type { KeyValue } from '@quorate/proto';
 import fc from 'fast-check';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { BackupError } from '../backup-error.ts';
 import { TestBackup, writeFile } from '../testing/test-backup.ts';
 import { endOfSeries, listSeries } from './catalog.ts';
@@ -37,9 +37,9 @@ describe.each([
 
   test('continues its series after a reconnect', async () => {
     const backup = await recording();
-    backup.cluster.cutStreams();
+    backup.cluster.watches.sever();
     backup.cluster.write([put('later')]);
-    backup.cluster.reconnect();
+    backup.cluster.watches.failSevered();
     await backup.clock.run(1_000);
     await backup.stop();
     expect(backup.seriesEvents).toEqual(['begun 2']);
@@ -60,7 +60,7 @@ describe.each([
     const backup = await recording();
     backup.cluster.restore(2);
     for (const key of ['a', 'other', 'b']) backup.cluster.write([put(key)]);
-    backup.cluster.reconnect();
+    backup.cluster.watches.failSevered();
     await backup.clock.run(1_000);
     await backup.stop();
     expect(backup.seriesEvents).toEqual(['begun 2', 'replaced', 'begun 5']);
@@ -69,10 +69,10 @@ describe.each([
 
   test('does not resume at a compacted revision, whose deletes old etcd versions omit', async () => {
     const backup = await recording();
-    backup.cluster.cutStreams();
+    backup.cluster.watches.sever();
     backup.cluster.write([remove('other'), put('new')]);
     backup.cluster.compact(5);
-    backup.cluster.reconnect();
+    backup.cluster.watches.failSevered();
     await backup.clock.run(1_000);
     await backup.stop();
     expect(backup.seriesEvents).toEqual(['begun 2', 'compacted', 'begun 5']);
@@ -109,7 +109,7 @@ describe('a full backup is discarded', () => {
     cluster.restore(1);
     cluster.holdEvents(false);
     for (const key of ['a', 'b']) cluster.write([put(key)]);
-    cluster.reconnect();
+    cluster.watches.failSevered();
     await clock.run(1_000);
     await backup.stop();
     expect(await revisionsOfFulls(backup)).toEqual([[1, 3]]);
@@ -191,15 +191,15 @@ test('every exported state is one that the cluster had, whatever happens to it, 
       for (const one of [{ kind: 'start' } as const, ...steps]) {
         if (one.kind === 'write') apply(one.writes);
         else if (one.kind === 'wait') await clock.run(one.ms);
-        else if (one.kind === 'cut') cluster.cutStreams();
-        else if (one.kind === 'reconnect') cluster.reconnect();
+        else if (one.kind === 'cut') cluster.watches.sever();
+        else if (one.kind === 'reconnect') cluster.watches.failSevered();
         else if (one.kind === 'lag') cluster.holdEvents(one.holds);
         else if (one.kind === 'loseLeader') cluster.loseLeader();
         else if (one.kind === 'compact') cluster.compact(cluster.revision - one.back);
         else if (one.kind === 'restore' || one.kind === 'wipe') {
           if (one.kind === 'restore') cluster.restore(Math.max(1, cluster.revision - one.back), one.keepsHistory);
           else cluster.restore(1);
-          if (one.kind === 'wipe' && !one.keepsId) cluster.clusterId++;
+          if (one.kind === 'wipe' && !one.keepsId) cluster.watches.clusterId++;
           for (const change of one.refill) apply([change]);
         } else if (one.kind === 'start') {
           if (!isRunning) backup.start();
@@ -248,7 +248,7 @@ test('every exported state is one that the cluster had, whatever happens to it, 
       expect(failure).toBeUndefined();
       await expectNewestState(backup);
       if (filesAreIntact) {
-        const { problems } = await verifyBackup(disk, cluster);
+        const { problems } = await verifyBackup(disk, cluster.connect());
         // A power failure can leave a corrupt tail in a series that could not be continued.
         expect(problems.filter(({ reason }) => !reason.startsWith('is corrupt at byte'))).toEqual([]);
       }
@@ -260,13 +260,8 @@ test('every exported state is one that the cluster had, whatever happens to it, 
 test('a single run gives up with an explanation when its connection keeps breaking', async () => {
   const backup = new TestBackup();
   const { cluster } = backup;
-  const watch = cluster.watch.bind(cluster);
-  vi.spyOn(cluster, 'watch').mockImplementation((key, options) => {
-    const watcher = watch(key, options);
-    cluster.cutStreams();
-    cluster.reconnect();
-    return watcher;
-  });
+  // Each stream breaks after it has accepted the watch, during the recorder's next read.
+  cluster.beforeCall = () => cluster.watches.cut();
   await expect(backup.once()).rejects.toMatchObject({
     name: 'BackupError',
     message: 'the connection to the cluster broke 10 times',

@@ -1,3 +1,4 @@
+import { kvService } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { TestBackup } from '../testing/test-backup.ts';
 import { type RestoredKeys, restoreKeys } from './restore-keys.ts';
@@ -21,7 +22,7 @@ async function afterMistake() {
   const restore = async (options: { readonly writes?: boolean; readonly overwrites?: boolean } = {}) => {
     const { state } = await openState(backup.disk, { revision }, 'app/');
     return restoreKeys({
-      cluster,
+      cluster: cluster.client(),
       state,
       prefix: 'app/',
       overwrites: false,
@@ -61,8 +62,9 @@ test('restores all keys when overwriting', async () => {
 
 test('does not overwrite a concurrent write', async () => {
   const { cluster, restore, values } = await afterMistake();
-  cluster.onTxn = () => {
-    cluster.onTxn = () => undefined;
+  cluster.beforeCall = (path) => {
+    if (path !== kvService.methods.txn.path) return;
+    cluster.beforeCall = () => undefined;
     cluster.write([put('app/a', 'mine')]);
   };
   expect(namesOf(await restore())).toMatchObject({ conflicts: ['app/a'] });

@@ -21,7 +21,7 @@ async function backedUp(): Promise<TestBackup> {
 
 test('an intact backup matches its cluster', async () => {
   const { disk, cluster } = await backedUp();
-  expect(await verifyBackup(disk, cluster)).toEqual({
+  expect(await verifyBackup(disk, cluster.connect())).toEqual({
     notes: [
       'series 1: revisions 2 to 4 are intact; keys at the end: 1, as of 2023-11-14T23:37:21.000Z',
       'the running cluster is the same at revision 4; keys: 1',
@@ -30,7 +30,7 @@ test('an intact backup matches its cluster', async () => {
   });
   cluster.write([{ key: 'a', value: '4' }]);
   cluster.compact(5);
-  const { problems } = await verifyBackup(disk, cluster);
+  const { problems } = await verifyBackup(disk, cluster.connect());
   expect(problems[0]!.reason).toContain('the cluster does not have revision 4, where the backup ends');
 });
 

@@ -1,6 +1,6 @@
 /** A backup under test, with its directory, cluster and recorder. */
 import { type Disk, MemoryDisk, type Random } from '@quorate/base';
-import { ManualClock, settled } from '@quorate/base/testing';
+import { type ManualClock, settled } from '@quorate/base/testing';
 import { KeyValue, LeaseRecord } from '@quorate/proto';
 import { changePayload, frameHeaderBytes, putOf } from '../continuous/change-format.ts';
 import { FullBackup } from '../continuous/full-backup.ts';
@@ -8,7 +8,7 @@ import { record } from '../continuous/recorder.ts';
 import type { RecorderEvent, RecorderOptions } from '../continuous/recorder-options.ts';
 import { openState, type SelectedState, type StateSelector } from '../continuous/select-state.ts';
 import { writeSnapshot } from '../continuous/write-snapshot.ts';
-import { FakeCluster } from './fake-cluster.ts';
+import { BackedUpCluster } from './backed-up-cluster.ts';
 import { type KillableDisk, killableDisk } from './killable-disk.ts';
 
 /** The initial state of a restored cluster. */
@@ -23,8 +23,8 @@ export interface Restored extends Omit<SelectedState, 'state'> {
 
 export class TestBackup {
   readonly disk: MemoryDisk = new MemoryDisk();
-  readonly clock: ManualClock = new ManualClock();
-  readonly cluster: FakeCluster = new FakeCluster();
+  readonly cluster: BackedUpCluster = new BackedUpCluster();
+  readonly clock: ManualClock = this.cluster.clock;
   readonly events: RecorderEvent[] = [];
   readonly #options: Partial<RecorderOptions>;
   #stop = new AbortController();
@@ -33,6 +33,7 @@ export class TestBackup {
 
   constructor(options: Partial<RecorderOptions> = {}) {
     this.#options = options;
+    this.clock.advance(1_000);
   }
 
   /** The events that start, continue or break a series. */
@@ -54,7 +55,7 @@ export class TestBackup {
   crash(random: Random): void {
     this.#process!.kill();
     this.clock.forget();
-    this.cluster.dropWatches();
+    for (const stream of this.cluster.watches.streams) stream.onCancel();
     this.disk.crash(random);
   }
 
@@ -81,7 +82,8 @@ export class TestBackup {
   }
 
   #recorderOptions(isOnce: boolean, signal: AbortSignal): RecorderOptions {
-    const { clock, cluster } = this;
+    const { clock } = this;
+    const cluster = this.cluster.connect();
     const { disk } = this.#process!;
     const onEvent = (event: RecorderEvent): void => void this.events.push(event);
     return { disk, clock, cluster, fullEveryMs: 3_600_000, keepMs: 0, isOnce, onEvent, signal, ...this.#options };

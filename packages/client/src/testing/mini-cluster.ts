@@ -1,5 +1,5 @@
 /**
- * A minimal fake cluster for testing recipes, with revisions, transactions, leases and watches. All
+ * A minimal fake cluster for testing users of the client, with revisions, transactions, leases and watches. All
  * endpoints share one state. Writes can be made to fail before or after they are applied. Leases
  * expire only when a test ends them.
  */
@@ -108,6 +108,16 @@ export class MiniCluster {
     this.#write(() => this.#put(PutRequest.create({ key: Buffer.from(key), value: Buffer.from(value) })));
   }
 
+  /** Applies the operations as one transaction. */
+  apply(ops: readonly RequestOp[]): void {
+    this.#write(() => ops.map((one) => this.#op(one)));
+  }
+
+  /** Returns the sorted keys at a revision, even if it is compacted. */
+  stateAt(revision: number): KeyValue[] {
+    return [...this.#states[revision]!.values()].sort((a, b) => Buffer.compare(a.key, b.key));
+  }
+
   /** Expires a lease and deletes its keys. */
   endLease(id: bigint): void {
     this.leases.delete(id);
@@ -123,9 +133,16 @@ export class MiniCluster {
     this.watches.wipe();
   }
 
-  compact(): void {
-    this.compactRevision = this.revision;
-    this.watches.compactRevision = this.revision;
+  /** Discards the revisions after `revision`. The watch streams break without the clients noticing. */
+  rollBack(revision: number): void {
+    this.#states.splice(revision + 1);
+    this.watches.rollBack(revision);
+    this.compactRevision = this.watches.compactRevision;
+  }
+
+  compact(revision: number = this.revision): void {
+    this.compactRevision = Math.max(this.compactRevision, revision);
+    this.watches.compactRevision = this.compactRevision;
   }
 
   get #now(): Pairs {
@@ -315,8 +332,8 @@ export class MiniCluster {
 
 function inRange(pairs: Pairs, { key, rangeEnd }: { key: Buffer; rangeEnd: Buffer }): KeyValue[] {
   const [first, end] = [text(key), text(rangeEnd)];
-  const isInside = (name: string): boolean =>
-    end === '' ? name === first : name >= first && (end === '\0' || name < end);
+  if (end === '') return pairs.has(first) ? [pairs.get(first)!] : [];
+  const isInside = (name: string): boolean => name >= first && (end === '\0' || name < end);
   const inside = [...pairs].filter(([name]) => isInside(name)).sort(([a], [b]) => (a < b ? -1 : 1));
   return inside.map(([, kv]) => kv);
 }

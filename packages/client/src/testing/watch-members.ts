@@ -25,6 +25,8 @@ interface Served {
   readonly stream: FakeStream;
   readonly watches: Map<bigint, ServedWatch>;
   nextId: bigint;
+  /** Whether the stream is broken, and its client has not noticed yet. */
+  isSevered: boolean;
 }
 
 export class WatchMembers {
@@ -38,6 +40,13 @@ export class WatchMembers {
   denial: string | undefined;
   /** Lagging members, with the revision at which each has stopped. */
   readonly stalled: Map<string, number> = new Map();
+  /** While true, watches get no events, although their streams respond to requests. */
+  holdsEvents = false;
+  /**
+   * Behaves like etcd before 3.4.34 and 3.5.16, which accepts a watch at the compacted revision but
+   * omits the deletes of that revision.
+   */
+  losesCompactedDeletes = false;
   compactRevision = 0;
   clusterId = 1n;
   readonly #history = new Map<number, readonly Event[]>();
@@ -82,6 +91,10 @@ export class WatchMembers {
     return this.#revision;
   }
 
+  eventsAt(revision: number): readonly Event[] {
+    return this.#history.get(revision) ?? [];
+  }
+
   /** Sends every watch its outstanding events. */
   deliver(): void {
     for (const served of [...this.#served]) {
@@ -95,19 +108,32 @@ export class WatchMembers {
   }
 
   /** Breaks all streams, or only those of one member. */
-  cut(endpoint?: string, details = 'Connection dropped'): void {
+  cut(endpoint?: string, details?: string): void {
     for (const served of [...this.#served]) {
-      if (endpoint !== undefined && served.stream.endpoint !== endpoint) continue;
-      this.#served.delete(served);
-      served.stream.fail(Status.UNAVAILABLE, details);
+      if (endpoint === undefined || served.stream.endpoint === endpoint) this.#fail(served, details);
     }
+  }
+
+  /** Breaks all streams silently. A client notices on its next request, or at {@link failSevered}. */
+  sever(): void {
+    for (const served of this.#served) served.isSevered = true;
+  }
+
+  failSevered(): void {
+    for (const served of [...this.#served]) if (served.isSevered) this.#fail(served);
+  }
+
+  /** Discards the revisions after `revision`, and severs all streams. */
+  rollBack(revision: number): void {
+    for (; this.#revision > revision; this.#revision -= 1) this.#history.delete(this.#revision);
+    this.compactRevision = Math.min(this.compactRevision, revision);
+    this.sever();
   }
 
   /** Resets the store, as if its data had been deleted. */
   wipe(): void {
-    this.#revision = 1;
+    this.rollBack(1);
     this.compactRevision = 0;
-    this.#history.clear();
     this.cut();
   }
 
@@ -117,6 +143,11 @@ export class WatchMembers {
       const header = this.#header(stream);
       for (const { id } of watches.values()) send(stream, { header, watchId: id });
     }
+  }
+
+  #fail(served: Served, details = 'Connection dropped'): void {
+    this.#served.delete(served);
+    served.stream.fail(Status.UNAVAILABLE, details);
   }
 
   #header({ endpoint }: FakeStream): ResponseHeader {
@@ -129,10 +160,14 @@ export class WatchMembers {
 
   /** Serves one Watch stream. */
   serve(stream: FakeStream): void {
-    const served: Served = { stream, watches: new Map(), nextId: 0n };
+    const served: Served = { stream, watches: new Map(), nextId: 0n, isSevered: false };
     this.#served.add(served);
     stream.onCancel = () => this.#served.delete(served);
     stream.onRequest = (bytes) => {
+      if (served.isSevered) {
+        this.#fail(served);
+        return;
+      }
       const { createRequest, cancelRequest, progressRequest } = WatchRequest.decode(bytes);
       const header = this.#header(stream);
       if (createRequest !== undefined) this.#create(served, createRequest);
@@ -157,20 +192,30 @@ export class WatchMembers {
     const watch: ServedWatch = { id, request, next };
     served.watches.set(id, watch);
     send(stream, { header, watchId: id, created: true });
-    if (next <= this.compactRevision) {
-      served.watches.delete(id);
-      send(stream, { watchId: id, canceled: true, compactRevision: this.compactRevision });
-      return;
-    }
-    this.#give(served, watch);
+    if (next <= this.compactRevision && !this.losesCompactedDeletes) this.#cancelCompacted(served, watch);
+    else this.#give(served, watch);
+  }
+
+  #cancelCompacted({ stream, watches }: Served, { id }: ServedWatch): void {
+    watches.delete(id);
+    send(stream, { watchId: id, canceled: true, compactRevision: this.compactRevision });
   }
 
   #give(served: Served, watch: ServedWatch): void {
+    if (served.isSevered || this.holdsEvents) return;
+    if (watch.next < this.compactRevision) {
+      this.#cancelCompacted(served, watch);
+      return;
+    }
     const { stream } = served;
     const header = this.#header(stream);
     const events: Event[] = [];
     for (; watch.next <= header.revision; watch.next += 1) {
-      events.push(...(this.#history.get(watch.next) ?? []).filter((event) => matches(watch.request, event)));
+      const losesDeletes = this.losesCompactedDeletes && watch.next === this.compactRevision;
+      const kept = this.eventsAt(watch.next).filter(({ type }) => !losesDeletes || type !== EventEventType.DELETE);
+      for (const event of kept) {
+        if (matches(watch.request, event)) events.push(watch.request.prevKv ? event : { ...event, prevKv: undefined });
+      }
     }
     for (let at = 0; at < events.length; ) {
       if (!this.#served.has(served)) return;
