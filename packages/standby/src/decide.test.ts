@@ -1,230 +1,256 @@
+import { Deferred, sleep } from '@quorate/base';
 import { describe, expect, test } from 'vitest';
 import { type Decision, decide } from './decide.ts';
 import { GroupKeys } from './keys.ts';
+import { StandbyMember } from './member.ts';
+import type { StandbyMemberOptions } from './member-options.ts';
 import { defaultSettings, type GroupSettings, publicSettings } from './settings.ts';
-import { ModelMember, type Traits } from './testing/model-member.ts';
-import { ModelStore } from './testing/model-store.ts';
+import { aborted, SimulatedHost } from './testing/simulated-host.ts';
+import { World } from './testing/world.ts';
 import { GroupView } from './view.ts';
 
-const plain: Traits = { priority: 0, realm: '', servesBelow: false, spareFor: undefined };
-const tickMs = 50;
+const keys = new GroupKeys('g');
+/** Time that a program takes to stop. */
+const stopMs = 300;
 
-/** Simulates members a, b, c … on one store, with a shared virtual clock. */
-class Model {
-  readonly store = new ModelStore();
-  readonly keys = new GroupKeys('g');
-  readonly members: readonly ModelMember[];
+/** Runs hosts a, b, c … in one group, and checks that no role ever has two holders. */
+class Group {
+  readonly world = new World();
   /** The holders of the roles after each change. */
-  readonly changes: { readonly atMs: number; readonly roles: string }[] = [];
-  settings: GroupSettings;
-  nowMs = 0;
+  readonly changes: string[] = [];
+  readonly #options: readonly Partial<StandbyMemberOptions>[];
+  readonly #hosts = new Map<string, SimulatedHost>();
+  /** The running programs. Rejecting `exit` makes one fail. */
+  readonly #programs = new Map<SimulatedHost, { readonly slot: number; readonly exit: Deferred<void> }>();
+  #settings = defaultSettings;
 
-  constructor(traits: readonly Partial<Traits>[], settings: Partial<GroupSettings> = {}) {
-    this.settings = { ...defaultSettings, ...settings };
-    this.store.put(this.keys.settings, publicSettings(this.settings));
-    this.members = traits.map((one, i) => new ModelMember(this.store, this.keys, 'abcdef'[i]!, { ...plain, ...one }));
+  constructor(options: readonly Partial<StandbyMemberOptions>[], settings: Partial<GroupSettings> = {}) {
+    this.#options = options;
+    // No host acquires a role until all have registered, so that the first one has no advantage.
+    this.set({ ...settings, maintenance: true });
+    this.world.clock.after(50, () => this.set({ maintenance: settings.maintenance ?? false }));
+    for (const name of 'abcdef'.slice(0, options.length)) this.start(name);
   }
 
-  member(name: string): ModelMember {
-    return this.members.find((member) => member.name === name)!;
+  /** The active member of each slot, or `-` if it is vacant. Two holders of a slot are joined by `+`. */
+  get roles(): string {
+    const programs = [...this.#programs];
+    const slots = Math.max(this.#settings.actives, ...programs.map(([, { slot }]) => slot + 1));
+    const holdersOf = (slot: number): string[] =>
+      programs.flatMap(([{ name }, one]) => (one.slot === slot ? name : []));
+    return Array.from({ length: slots }, (_, slot) => holdersOf(slot).join('+') || '-').join('');
+  }
+
+  host(name: string): SimulatedHost {
+    return this.#hosts.get(name)!;
+  }
+
+  start(name: string): void {
+    const host = new SimulatedHost(this.world, name, this.#options['abcdef'.indexOf(name)]);
+    this.#hosts.set(name, host);
+    host.work = async ({ slot, signal }) => {
+      const exit = new Deferred<void>();
+      this.#programs.set(host, { slot, exit });
+      this.changes.push(this.roles);
+      const stopped = aborted(signal).then(() => sleep(this.world.clock, stopMs));
+      await Promise.race([exit.promise, stopped]).finally(() => this.#exited(host));
+    };
+  }
+
+  /** Simulates SIGKILL of both the member and its program. */
+  kill(name: string): void {
+    const host = this.host(name);
+    host.line.cut();
+    void host.line.client.close();
+    this.#exited(host);
+  }
+
+  failProgram(name: string): void {
+    this.#programs.get(this.host(name))!.exit.reject(new Error('exit 1'));
   }
 
   set(changes: Partial<GroupSettings>): void {
-    this.settings = { ...this.settings, ...changes };
-    this.store.put(this.keys.settings, publicSettings(this.settings));
+    this.#settings = { ...this.#settings, ...changes };
+    this.put(keys.settings, publicSettings(this.#settings));
   }
 
-  /** Simulates a paused leader that resumes and revokes leases that were renewed. */
-  thaw(): void {
-    for (const { lease } of [...this.store.kvs.values()]) if (lease !== 0n) this.store.revoke(lease);
+  put(key: string, record: object): void {
+    this.world.cluster.put(key, JSON.stringify(record));
   }
 
-  /** The active member of each slot, or `-` if it is vacant. */
-  get roles(): string {
-    const slots = Math.max(this.settings.actives, ...this.members.map(({ role }) => (role?.slot ?? 0) + 1));
-    const holders = Array.from({ length: slots }, (_, slot) =>
-      this.members.filter(({ role }) => role?.slot === slot).map(({ name }) => name),
-    );
-    for (const names of holders) if (names.length > 1) throw new Error(`two are active: ${names} at ${this.nowMs}`);
-    return holders.map((names) => names[0] ?? '-').join('');
+  /** Advances the clock, and returns the roles. */
+  async run(ms: number): Promise<string> {
+    await this.world.clock.run(ms);
+    expect(this.changes.filter((roles) => roles.includes('+'))).toEqual([]);
+    return this.roles;
   }
 
-  run(ms: number): this {
-    for (const untilMs = this.nowMs + ms; this.nowMs < untilMs; this.nowMs += tickMs) {
-      this.store.advance(this.nowMs);
-      for (const member of this.members) {
-        member.step(this.nowMs);
-        if (this.changes.at(-1)?.roles !== this.roles) this.changes.push({ atMs: this.nowMs, roles: this.roles });
-      }
-    }
-    return this;
+  #exited(host: SimulatedHost): void {
+    if (this.#programs.delete(host)) this.changes.push(this.roles);
   }
 }
 
 describe('decide', () => {
-  test('fails over when the active member dies, and does not fail back by default', () => {
-    const model = new Model([{}, {}, {}]).run(1_000);
-    expect(model.roles).toBe('a');
-    model.member('a').die();
-    model.run(9_000);
-    expect(model.roles).toBe('-');
-    model.run(2_000);
-    expect(model.roles).toBe('b');
-    model.member('a').isAlive = true;
-    model.run(100_000);
-    expect(model.roles).toBe('b');
+  test('fails over when the active member dies, and does not fail back by default', async () => {
+    const group = new Group([{}, {}, {}]);
+    expect(await group.run(1_000)).toBe('a');
+    group.kill('a');
+    expect(await group.run(9_000)).toBe('-');
+    expect(await group.run(2_000)).toBe('b');
+    group.start('a');
+    expect(await group.run(100_000)).toBe('b');
   });
 
-  test('keeps at most one member active when renewed leases are revoked', () => {
-    const model = new Model([{}, {}, {}]).run(5_000);
-    model.thaw();
-    expect(model.run(30_000).roles).toMatch(/^[abc]$/);
-    expect(model.changes.map(({ roles }) => roles)).toContain('-');
+  test('keeps at most one member active when renewed leases are revoked', async () => {
+    const group = new Group([{}, {}, {}]);
+    await group.run(5_000);
+    group.world.endAllLeases();
+    expect(await group.run(30_000)).toMatch(/^[abc]$/);
+    expect(group.changes).toContain('-');
   });
 
-  test('fills a vacant role without moving others when failback is enabled', () => {
+  test('fills a vacant role without moving others when failback is enabled', async () => {
     const spare = { spareFor: 'a' };
-    const model = new Model([{ priority: 10 }, {}, spare], { actives: 2, failback: true, failbackDelay: 1 });
-    expect(model.run(5_000).roles).toBe('ab');
-    model.member('a').die();
-    expect(model.run(15_000).roles).toBe('cb');
-    expect(model.changes.map(({ roles }) => roles).filter((roles) => roles.includes('b'))).toEqual(
+    const group = new Group([{ priority: 10 }, {}, spare], { actives: 2, failback: true, failbackDelay: 1 });
+    expect(await group.run(5_000)).toBe('ab');
+    group.kill('a');
+    expect(await group.run(15_000)).toBe('cb');
+    expect(group.changes.filter((roles) => roles.includes('b'))).toEqual(
       expect.not.arrayContaining(['c-', '-c', 'bc']),
     );
-    expect(model.changes.slice(-2).map(({ roles }) => roles)).toEqual(['-b', 'cb']);
+    expect(group.changes.slice(-2)).toEqual(['-b', 'cb']);
   });
 
-  test('prefers a higher priority, and fails back after the delay if enabled', () => {
-    const model = new Model([{ priority: 1 }, { priority: 2 }, { priority: 3 }], { failback: true }).run(40_000);
-    expect(model.roles).toBe('c');
-    model.member('c').die();
-    model.run(11_000);
-    expect(model.roles).toBe('b');
-    model.member('c').isAlive = true;
-    model.run(29_000);
-    expect(model.roles).toBe('b');
-    model.run(2_500);
-    expect(model.roles).toBe('c');
+  test('prefers a higher priority, and fails back after the delay if enabled', async () => {
+    const group = new Group([{ priority: 1 }, { priority: 2 }, { priority: 3 }], { failback: true });
+    expect(await group.run(40_000)).toBe('c');
+    group.kill('c');
+    expect(await group.run(11_000)).toBe('b');
+    group.start('c');
+    expect(await group.run(29_000)).toBe('b');
+    expect(await group.run(2_500)).toBe('c');
   });
 
-  test('does not fail back to a flapping member', () => {
-    const model = new Model([{}, { priority: 1 }], { failback: true, failoverDelay: 2 }).run(1_000);
+  test('does not fail back to a flapping member', async () => {
+    const group = new Group([{}, { priority: 1 }], { failback: true, failoverDelay: 2 });
+    await group.run(1_000);
     for (let i = 0; i < 10; i += 1) {
-      model.member('b').die();
-      model.run(3_000);
-      model.member('b').isAlive = true;
-      model.run(25_000);
-      expect(model.roles).toBe('a');
+      group.kill('b');
+      await group.run(3_000);
+      group.start('b');
+      expect(await group.run(25_000)).toBe('a');
     }
-    model.run(10_000);
-    expect(model.roles).toBe('b');
+    expect(await group.run(10_000)).toBe('b');
   });
 
-  test('does not acquire a vacant role during its backoff, although its view does not show the failure yet', () => {
-    const store = new ModelStore();
-    const keys = new GroupKeys('g');
-    store.put(keys.settings, publicSettings(defaultSettings));
-    new ModelMember(store, keys, 'a', plain).step(0);
+  test('does not acquire a vacant role during its backoff, although its view does not show the failure yet', async () => {
+    const { world } = new Group([]);
+    // It registers, but does not ask for a role.
+    new StandbyMember(world.line().client, 'g', { name: 'a' });
+    await world.clock.run(100);
     const view = new GroupView(keys);
     view.loaded(0);
-    for (const { kv } of store.events) view.put(kv, 0);
+    for (const kv of world.cluster.stateAt(world.cluster.revision)) view.put(kv, 0);
     const decision = (isFailing: boolean): Decision => decide(view, { name: 'a', held: undefined, isFailing }, 60_000);
 
     expect([decision(false), decision(true)]).toEqual([{ do: 'take', slot: 0 }, { do: 'nothing' }]);
   });
 
-  test('backs off exponentially after program failures, and prefers other members', () => {
-    const alone = new Model([{}]).run(1_000);
+  test('backs off exponentially after program failures, and prefers other members', async () => {
+    const alone = new Group([{}]);
+    await alone.run(1_000);
     const restsMs = [1, 2, 4, 8, 16, 32, 60, 60].map((seconds) => seconds * 1_000);
     for (const restMs of restsMs) {
-      alone.member('a').fail(alone.nowMs);
-      alone.run(restMs - 100);
-      expect(alone.roles).toBe('-');
-      alone.run(300);
-      expect(alone.roles).toBe('a');
+      alone.failProgram('a');
+      expect(await alone.run(restMs - 100)).toBe('-');
+      expect(await alone.run(300)).toBe('a');
     }
-    alone.run(31_000);
-    alone.member('a').fail(alone.nowMs);
-    expect(alone.run(1_200).roles).toBe('a');
+    await alone.run(31_000);
+    alone.failProgram('a');
+    expect(await alone.run(1_200)).toBe('a');
 
-    const model = new Model([{ priority: 5 }, {}, {}]).run(1_000);
-    model.member('a').fail(model.nowMs);
-    expect(model.run(500).roles).toBe('b');
-    model.run(5_000).member('b').die();
-    expect(model.run(11_000).roles).toBe('c');
+    const group = new Group([{ priority: 5 }, {}, {}]);
+    await group.run(1_000);
+    group.failProgram('a');
+    expect(await group.run(500)).toBe('b');
+    await group.run(5_000);
+    group.kill('b');
+    expect(await group.run(11_000)).toBe('c');
   });
 
-  test('keeps the configured number of members active', () => {
-    const model = new Model([{ priority: 3 }, { priority: 2 }, { priority: 1 }, {}], { actives: 2 }).run(1_000);
-    expect(model.roles).toBe('ab');
-    model.member('a').die();
-    expect(model.run(11_000).roles).toBe('cb');
-    model.set({ actives: 3 });
-    expect(model.run(500).roles).toBe('cbd');
-    model.set({ actives: 1 });
-    expect(model.run(500).roles).toBe('c');
+  test('keeps the configured number of members active', async () => {
+    const group = new Group([{ priority: 3 }, { priority: 2 }, { priority: 1 }, {}], { actives: 2 });
+    expect(await group.run(1_000)).toBe('ab');
+    group.kill('a');
+    expect(await group.run(11_000)).toBe('cb');
+    group.set({ actives: 3 });
+    expect(await group.run(500)).toBe('cbd');
+    group.set({ actives: 1 });
+    expect(await group.run(500)).toBe('c');
   });
 
-  test('uses a spare only while its primary is missing, and then prefers it', () => {
-    const model = new Model([{ priority: 9 }, { priority: 8 }, { spareFor: 'a' }]).run(1_000);
-    expect(model.roles).toBe('a');
-    model.member('a').die();
-    expect(model.run(11_000).roles).toBe('c');
-    model.member('a').isAlive = true;
-    expect(model.run(29_000).roles).toBe('c');
-    expect(model.run(2_500).roles).toBe('a');
-    model.member('b').die();
-    model.run(20_000).set({ drained: ['a'] });
-    expect(model.run(1_000).roles).toBe('c');
+  test('uses a spare only while its primary is missing, and then prefers it', async () => {
+    const group = new Group([{ priority: 9 }, { priority: 8 }, { spareFor: 'a' }]);
+    expect(await group.run(1_000)).toBe('a');
+    group.kill('a');
+    expect(await group.run(11_000)).toBe('c');
+    group.start('a');
+    expect(await group.run(29_000)).toBe('c');
+    expect(await group.run(2_500)).toBe('a');
+    group.kill('b');
+    await group.run(20_000);
+    group.set({ drained: ['a'] });
+    expect(await group.run(1_000)).toBe('c');
   });
 
-  test('prefers members of the same realm to those of parent realms', () => {
+  test('prefers members of the same realm to those of parent realms', async () => {
     const traits = [
       { realm: 'eu', priority: 9 },
-      { realm: 'us', servesBelow: true },
-      { servesBelow: true },
-      { realm: 'eu', servesBelow: true },
+      { realm: 'us', servesSubrealms: true },
+      { servesSubrealms: true },
+      { realm: 'eu', servesSubrealms: true },
       { realm: 'eu/berlin' },
     ];
-    const model = new Model(traits, { realm: 'eu/berlin', failoverDelay: 2 }).run(1_000);
-    expect(model.roles).toBe('e');
-    model.member('e').die();
-    expect(model.run(3_000).roles).toBe('d');
-    model.member('d').die();
-    expect(model.run(3_000).roles).toBe('c');
-    model.member('c').die();
-    expect(model.run(9_000).roles).toBe('-');
+    const group = new Group(traits, { realm: 'eu/berlin', failoverDelay: 2 });
+    expect(await group.run(1_000)).toBe('e');
+    group.kill('e');
+    expect(await group.run(3_000)).toBe('d');
+    group.kill('d');
+    expect(await group.run(3_000)).toBe('c');
+    group.kill('c');
+    expect(await group.run(9_000)).toBe('-');
   });
 
-  test('moves roles only on request during maintenance', () => {
-    const model = new Model([{}, { priority: 1 }], { failback: true, failbackDelay: 0, maintenance: true }).run(5_000);
-    expect(model.roles).toBe('-');
-    model.store.put(model.keys.last(0), { to: 'a', ordered: true });
-    expect(model.run(1_000).roles).toBe('a');
-    model.store.put(model.keys.order(0), { token: model.member('a').role!.token, to: 'b' });
-    expect(model.run(1_000).roles).toBe('b');
-    model.member('b').die();
-    expect(model.run(60_000).roles).toBe('-');
-    model.set({ maintenance: false });
-    expect(model.run(200).roles).toBe('a');
+  test('moves roles only on request during maintenance', async () => {
+    const group = new Group([{}, { priority: 1 }], { failback: true, failbackDelay: 0, maintenance: true });
+    expect(await group.run(5_000)).toBe('-');
+    group.put(keys.last(0), { to: 'a', ordered: true });
+    expect(await group.run(1_000)).toBe('a');
+    group.put(keys.order(0), { token: group.host('a').role!.token, to: 'b' });
+    expect(await group.run(1_000)).toBe('b');
+    group.kill('b');
+    expect(await group.run(60_000)).toBe('-');
+    group.set({ maintenance: false });
+    expect(await group.run(200)).toBe('a');
   });
 
-  test('reserves a role for its designated successor, but only for a limited time', () => {
-    const model = new Model([{ priority: 3 }, { priority: 2 }, { priority: 1 }]).run(1_000);
-    model.store.put(model.keys.order(0), { token: model.member('a').role!.token, to: 'c' });
-    expect(model.run(1_000).roles).toBe('c');
-    model.member('b').blindUntilMs = Number.POSITIVE_INFINITY;
-    model.store.put(model.keys.order(0), { token: model.member('c').role!.token, to: 'b' });
-    expect(model.run(5_000).roles).toBe('-');
-    expect(model.run(1_000).roles).toBe('a');
+  test('reserves a role for its designated successor, but only for a limited time', async () => {
+    const group = new Group([{ priority: 3 }, { priority: 2 }, { priority: 1 }]);
+    await group.run(1_000);
+    group.put(keys.order(0), { token: group.host('a').role!.token, to: 'c' });
+    expect(await group.run(1_000)).toBe('c');
+    group.host('b').line.blind();
+    group.put(keys.order(0), { token: group.host('c').role!.token, to: 'b' });
+    expect(await group.run(5_000)).toBe('-');
+    expect(await group.run(1_000)).toBe('a');
   });
 
-  test('does not fail back after a manual switchover', () => {
-    const model = new Model([{}, { priority: 1 }], { failback: true, failbackDelay: 1 }).run(5_000);
-    expect(model.roles).toBe('b');
-    model.store.put(model.keys.order(0), { token: model.member('b').role!.token, to: 'a' });
-    expect(model.run(100_000).roles).toBe('a');
-    model.set({ drained: ['a'] });
-    expect(model.run(1_000).roles).toBe('b');
+  test('does not fail back after a manual switchover', async () => {
+    const group = new Group([{}, { priority: 1 }], { failback: true, failbackDelay: 1 });
+    expect(await group.run(5_000)).toBe('b');
+    group.put(keys.order(0), { token: group.host('b').role!.token, to: 'a' });
+    expect(await group.run(100_000)).toBe('a');
+    group.set({ drained: ['a'] });
+    expect(await group.run(1_000)).toBe('b');
   });
 });

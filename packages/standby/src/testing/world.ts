@@ -21,6 +21,8 @@ export interface Line {
   cutAfterWrite(): void;
   /** Drops the next write without a response, as a leader failure does. */
   loseWrite(): void;
+  /** Stops all events and reads, so that the client's view goes stale while its leases are renewed. */
+  blind(): void;
   /** Rejects all calls except renewals, as a server does after the user is deleted. */
   refuse(code: KvErrorCode | undefined): void;
 }
@@ -51,6 +53,7 @@ export class World {
     let rejection: KvErrorCode | undefined;
     let isToCut = false;
     let isToLose = false;
+    let isBlind = false;
     const cut = (): void => {
       set('refused');
       for (const stream of [...network.openStreams]) {
@@ -69,11 +72,17 @@ export class World {
       const { status, message: details } = new KvError(rejection);
       throw new RpcError({ status, details, endpoint, sent: true });
     };
-    network.serveStream = (stream) => this.#serveStream(stream);
+    network.serveStream = (stream) => {
+      const { send } = stream;
+      stream.send = (response) => {
+        if (!isBlind || stream.path !== watchService.methods.watch.path) send(response);
+      };
+      this.#serveStream(stream);
+    };
     network.dropsRequest = (path) => {
       const isLost = isToLose && path === kvService.methods.txn.path;
       if (isLost) isToLose = false;
-      return isLost;
+      return isLost || (isBlind && path === kvService.methods.range.path);
     };
     return {
       client: new Client({ endpoints, clock, random: new SeededRandom(1), transport: network.open }),
@@ -83,6 +92,9 @@ export class World {
       },
       loseWrite: () => {
         isToLose = true;
+      },
+      blind: () => {
+        isBlind = true;
       },
       reconnect: () => {
         isToCut = false;
