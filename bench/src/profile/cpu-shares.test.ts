@@ -1,11 +1,15 @@
-import { expect, test } from 'vitest';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { expect, onTestFinished, test } from 'vitest';
 import { timeByComponent } from './cpu-shares.ts';
 
-const frame = (functionName: string, url: string) => ({
+const frame = (functionName: string, url: string, lineNumber = 0) => ({
   functionName,
   url,
   scriptId: '0',
-  lineNumber: 0,
+  lineNumber,
   columnNumber: 0,
 });
 
@@ -37,4 +41,25 @@ test('attributes native code to its caller and excludes idle time', () => {
     lmdb: 4,
     'garbage collector': 6,
   });
+});
+
+test('attributes the lines of a published chunk to their packages, and a bundled library to itself', () => {
+  const checkout = mkdtempSync(join(tmpdir(), 'quorate-profile-'));
+  onTestFinished(() => rmSync(checkout, { recursive: true }));
+  const dist = join(checkout, 'dist');
+  mkdirSync(dist);
+  const modules = [
+    [0, 'packages/raft/src/raft.ts'],
+    [10, 'packages/wal/src/wal.ts'],
+  ];
+  writeFileSync(join(dist, '.module-lines.json'), JSON.stringify({ 'src.js': modules }));
+  const chunk = pathToFileURL(join(dist, 'src.js')).href;
+  const nodes = [
+    { id: 1, callFrame: frame('step', chunk, 9) },
+    { id: 2, callFrame: frame('append', chunk, 10) },
+    { id: 3, callFrame: frame('inc', join(dist, 'libraries', 'prom-client.cjs')) },
+  ];
+  const profile = { nodes, startTime: 0, endTime: 6, samples: [1, 2, 3], timeDeltas: [0, 1, 2, 3] };
+
+  expect(Object.fromEntries(timeByComponent(profile))).toEqual({ raft: 1, wal: 2, 'prom-client': 3 });
 });
