@@ -14,7 +14,8 @@
  * members, and from clients to the members and to Redis. `--processes` spreads the workers over
  * that many processes. `--baseline` adds the queue of another built checkout, on the same servers.
  * `--keep-completed` makes quorate and BullMQ keep that many completed jobs, but not the baseline.
- * CPU time is that of the servers and the workers.
+ * CPU time is that of the servers and the workers. `--warm-up` is in seconds per load. Before the
+ * first one, each library gets three times as much in addition, for the JIT compilers.
  */
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -63,6 +64,9 @@ const { values } = parseArgs({
     output: { type: 'string', default: resultsDirectory },
   },
 });
+const warmUpMs = Number(values['warm-up']) * 1_000;
+/** It warms up new processes, because it makes more requests per second than a few workers can. */
+const firstLoad: Load = { name: 'backlog', workers: 100, concurrency: 1 };
 const jobMs = Number(values['job-ms']);
 const keepCount = values['keep-completed'] === undefined ? undefined : Number(values['keep-completed']);
 const loads = choose('case', values.cases, caseNames).flatMap((name): Load[] =>
@@ -87,6 +91,10 @@ for (const members of choose('cluster size', values.members, ['1', '3'])) {
     if (values.baseline !== undefined)
       await add('baseline', { queue: 'baseline', ports: kvd.ports, checkout: resolve(values.baseline) }, kvd.pids);
     process.stderr.write(`${members} members: a round trip to Redis takes ${stores.roundTripMs.toFixed(2)} ms\n`);
+    for (const contender of contenders) {
+      await warmUp(stores, contender, firstLoad, 3 * warmUpMs);
+      await contender.pool.close();
+    }
     for (const load of loads) rows.push(await measure(stores, contenders, load));
   } finally {
     await Promise.all(contenders.flatMap(({ producer, pool }) => [producer.close(), pool.kill()]));
@@ -101,24 +109,14 @@ process.stdout.write(`quorate / BullMQ\n\n${formatQueueWorkers(rows)}${baseline}
 
 async function measure(stores: Stores, contenders: readonly Contender[], load: Load): Promise<QueueWorkersRow> {
   const turns = new Map(contenders.map((contender) => [contender, [] as Figures[]]));
-  // The size of a backlog follows the measured rate, so that a turn takes about `--seconds`.
   const rates = new Map<Contender, number>();
-  const jobCountOf = (contender: Contender, seconds: number): number =>
-    load.name === 'light'
-      ? Math.ceil(lightJobsPerSecond * seconds)
-      : Math.max(2 * load.workers * load.concurrency, Math.ceil((rates.get(contender) ?? 0) * seconds));
-  const warmUpMs = Number(values['warm-up']) * 1_000;
-  for (const contender of contenders) {
-    await contender.pool.start({ ...load, jobMs });
-    const endMs = performance.now() + warmUpMs;
-    do
-      rates.set(contender, (await runTurn(stores, contender, load, jobCountOf(contender, warmUpMs / 3_000))).perSecond);
-    while (performance.now() < endMs);
-  }
+  for (const contender of contenders) rates.set(contender, await warmUp(stores, contender, load, warmUpMs));
   const order = [...contenders];
   for (let i = 0; i < Number(values.turns); i++) {
     for (const contender of order)
-      turns.get(contender)!.push(await runTurn(stores, contender, load, jobCountOf(contender, Number(values.seconds))));
+      turns
+        .get(contender)!
+        .push(await runTurn(stores, contender, load, jobCountOf(load, rates.get(contender)!, Number(values.seconds))));
     order.reverse();
   }
   await Promise.all(contenders.map(({ pool }) => pool.close()));
@@ -128,6 +126,22 @@ async function measure(stores: Stores, contenders: readonly Contender[], load: L
     return [name, { ...medians(own, figureNames)!, rateRatio: ratioOf('perSecond'), cpuRatio: ratioOf('cpuMs') }];
   });
   return { members: stores.members, roundTripMs: stores.roundTripMs, load, results: Object.fromEntries(results) };
+}
+
+/** Starts the workers of `load`, runs turns for `durationMs`, and returns the rate of the last one. */
+async function warmUp(stores: Stores, contender: Contender, load: Load, durationMs: number): Promise<number> {
+  await contender.pool.start({ ...load, jobMs });
+  const endMs = performance.now() + durationMs;
+  let perSecond = 0;
+  do ({ perSecond } = await runTurn(stores, contender, load, jobCountOf(load, perSecond, warmUpMs / 3_000)));
+  while (performance.now() < endMs);
+  return perSecond;
+}
+
+/** The size of a backlog follows the measured rate, so that a turn takes about `seconds`. */
+function jobCountOf(load: Load, perSecond: number, seconds: number): number {
+  if (load.name === 'light') return Math.ceil(lightJobsPerSecond * seconds);
+  return Math.max(2 * load.workers * load.concurrency, Math.ceil(perSecond * seconds));
 }
 
 async function runTurn(stores: Stores, contender: Contender, load: Load, jobCount: number): Promise<Figures> {
