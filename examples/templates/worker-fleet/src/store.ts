@@ -17,7 +17,7 @@ export function openStore(): Promise<Quorate> {
     thread: true,
     cluster: {
       join: replicas,
-      // Further replicas are clients, and take over from voters that go away.
+      // Further replicas are spares, and take over from voters that go away.
       voters: 3,
       // With three zones, the voters spread so that any one zone can fail.
       zone: process.env.ZONE,
