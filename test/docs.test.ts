@@ -85,6 +85,18 @@ describe('links and paths', () => {
     expect(problems(/\]\(([^)\s]+)\)/g, isFine)).toEqual([]);
   });
 
+  test('sections that messages and deployment files name exist', () => {
+    const shipped = [
+      ...sources.filter(({ path }) => /^packages\/.*(?<!\.test)\.ts$/.test(path)).map(({ text }) => text),
+      ...readdirSync(join(root, 'deploy')).map((name) => read(`deploy/${name}`)),
+    ];
+    // A message may continue in the next string literal.
+    const named = shipped.flatMap((text) => [...text.matchAll(/"([^"\n]+)"[\s`'+]+in (docs\/[\w/-]+\.md)/g)]);
+    const missing = named.filter(([, heading, page]) => !read(page!).includes(`# ${heading}\n`));
+    expect(missing.map(([found]) => found)).toEqual([]);
+    expect(named.length).toBeGreaterThan(10);
+  });
+
   test('paths into the repository exist', () => {
     const isFine = (found: string): boolean =>
       !/^(?:packages|test|docs|scripts|bench|proto|\.ci)\/[^ <*]*$/.test(found) || existsSync(join(root, found));

@@ -1,6 +1,6 @@
 /**
- * Follows docs/quickstart.md and docs/production.md, with free ports, in projects that link to the
- * built package.
+ * Follows docs/quickstart.md, docs/shared-directory.md and docs/production.md, with free ports, in
+ * projects that link to the built package.
  */
 import { execFile } from 'node:child_process';
 import {
@@ -111,6 +111,23 @@ test('the quickstart grows its program to three replicas, and kills one', needs(
   await project.until(`kvctl --endpoints 127.0.0.1:${ports[0]} fleet status`, status![2]!);
   shell.type(`${stop}wait\nfirst= second= third=\necho stopped\n`);
   await shell.says(/stopped\n/);
+});
+
+test('the one-host guide runs a service, and restores it', needs('date'), async () => {
+  const page = read('docs/shared-directory.md');
+  const [start, put, backUp, restore] = blocks(page, 'sh');
+  const project = new Project();
+  project.save('service.mjs', blocks(page, 'javascript')[0]!);
+
+  const service = project.start(start!);
+  await project.until(put!, 'OK');
+  await project.run(`${backUp}kvctl --data-dir data put hello lost\n${restore}`);
+  service.signal('SIGTERM');
+  expect(await service.ended()).toMatchObject({ end: 0 });
+
+  await project.run('mv data old; mv restored data');
+  project.start(start!);
+  await project.until('kvctl --data-dir data get hello', 'world');
 });
 
 const hasTools = ['curl', 'openssl'].every((name) => findProgram(name) !== undefined);
