@@ -147,14 +147,21 @@ test('the release workflow publishes with an OIDC token instead of a stored one'
   expect(workflow).not.toMatch(/secrets\.|_authToken/);
 });
 
+test('the config file has the same settings as the one in the deployment guide', () => {
+  const [, guide = ''] = /<<END\n([\s\S]*?)^END$/m.exec(read('../docs/deploy.md')) ?? [];
+  // Under systemd, the files are in other directories.
+  const settings = (text: string): unknown => parse(text.replaceAll(/(-file|-dir): .*/g, '$1: path'));
+  expect(settings(read('etcd.conf.yml'))).toEqual(settings(guide.replaceAll('$n', '1')));
+});
+
 describe('systemd', () => {
   test.each(['kvd', 'kvd-backup'])('%s waits for the mount that holds the state of its dynamic user', (name) => {
     const unit = read(`${name}.service`).split('\n');
     expect(unit).toEqual(expect.arrayContaining([`StateDirectory=${name}`, `RequiresMountsFor=%S/private/${name}`]));
   });
 
-  test('loads each credential that a file or the guide refers to', () => {
-    const texts = ['etcd.conf.yml', 'kvd-backup.service', '../docs/deploy.md'].map(read).join('\n');
+  test('loads each credential that a file refers to', () => {
+    const texts = ['etcd.conf.yml', 'kvd-backup.service'].map(read).join('\n');
     const used = [...texts.matchAll(/\/run\/credentials\/([\w.-]+)\/([\w.-]*\w)/g)];
     expect(used.length).toBe(3);
     for (const [, unit, name] of used) expect(read(unit!).split('\n')).toContain(`LoadCredential=${name}`);

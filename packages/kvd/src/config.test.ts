@@ -339,7 +339,7 @@ describe('settings', () => {
     const path = fileURLToPath(new URL('../../../deploy/etcd.conf.yml', import.meta.url));
     const { member, peerTls, listenClientUrls } = config('--config-file', path);
     expect([member.initialCluster.length, peerTls.clientCertAuth]).toEqual([3, true]);
-    expect(listenClientUrls[1]).toMatchObject({ scheme: 'unix', path: '/run/kvd/kvd.sock' });
+    expect(listenClientUrls).toMatchObject([{ scheme: 'https', port: 2379 }]);
   });
 
   test('accepts the minimum and maximum election timeout', () => {
