@@ -1,9 +1,13 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { enableDebugAsserts } from './assert.ts';
 
 test('a debug assertion throws only while it is enabled, and tells the listener first', async () => {
-  // The test setup has enabled the assertions of the shared instance of the module.
-  const path = './assert.ts?production';
-  const { debugAssert, enableDebugAsserts }: typeof import('./assert.ts') = await import(path);
+  // The test setup has enabled the assertions.
+  vi.stubGlobal(Symbol.for('quorate.debugAssert'), undefined);
+  onTestFinished(() => void vi.unstubAllGlobals());
+  // The published package has another copy of the module.
+  const path = './assert.ts?published';
+  const { debugAssert }: typeof import('./assert.ts') = await import(path);
   const violate = (): void => debugAssert(false, 'slot leaked');
   const messages: string[] = [];
 

@@ -12,7 +12,9 @@ export function invariant(condition: boolean, message: string, fields?: LogField
   if (!condition) throw new FatalError(message, fields);
 }
 
-let onViolation: ((error: FatalError) => void) | undefined;
+/** The listener is global, so that tests also enable the assertions in the published package's copy of this module. */
+const listenerKey: unique symbol = Symbol.for('quorate.debugAssert');
+const globals = globalThis as { [listenerKey]?: ((error: FatalError) => void) | undefined };
 
 /**
  * Like {@link invariant}, but does nothing unless {@link enableDebugAsserts} is in effect. It is for
@@ -20,7 +22,9 @@ let onViolation: ((error: FatalError) => void) | undefined;
  * `condition` is always evaluated, so it must be cheap and must not throw.
  */
 export function debugAssert(condition: boolean, message: string): void {
-  if (condition || onViolation === undefined) return;
+  if (condition) return;
+  const onViolation = globals[listenerKey];
+  if (onViolation === undefined) return;
   const error = new FatalError(message);
   onViolation(error);
   throw error;
@@ -31,10 +35,10 @@ export function debugAssert(condition: boolean, message: string): void {
  * first, because retry loops would swallow it.
  */
 export function enableDebugAsserts(listener: (error: FatalError) => void): () => void {
-  const previous = onViolation;
-  onViolation = listener;
+  const previous = globals[listenerKey];
+  globals[listenerKey] = listener;
   return () => {
-    onViolation = previous;
+    globals[listenerKey] = previous;
   };
 }
 
