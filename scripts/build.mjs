@@ -91,6 +91,8 @@ function packageInputs() {
   const scripts = readdirSync(join(root, 'scripts')).filter((file) => file.endsWith('.mjs'));
   return [
     ...allSources(),
+    // A deleted file changes only its directory.
+    ...new Set(allSources().map((file) => dirname(file))),
     ...scripts.map((file) => join(root, 'scripts', file)),
     ...[root, ...directories].map((directory) => join(directory, 'package.json')),
     ...['kvd', 'kvctl'].map((name) => join(packages, name, 'bin', `${name}.js`)),
