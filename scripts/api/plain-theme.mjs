@@ -3,7 +3,7 @@
  * they are not repeated below it.
  */
 import { Converter, ReflectionKind } from 'typedoc';
-import { MarkdownTheme, MarkdownThemeContext } from 'typedoc-plugin-markdown';
+import { MarkdownPageEvent, MarkdownTheme, MarkdownThemeContext } from 'typedoc-plugin-markdown';
 
 const nothing = () => '';
 
@@ -29,6 +29,13 @@ class PlainTheme extends MarkdownTheme {
 
 export function load({ converter, renderer }) {
   renderer.defineTheme('plain', PlainTheme);
+  // TypeDoc numbers the anchor of `QueueCounts` because of `Queue.counts`, although their headings differ.
+  renderer.on(MarkdownPageEvent.END, (page) => {
+    page.contents = page.contents.replace(/\[`(\w+)`\]\(#(\w+)-1\)/g, (link, name, anchor) => {
+      const headings = page.contents.match(new RegExp(`^#+ ${anchor}(?!\\w)`, 'gim')) ?? [];
+      return headings.length === 1 ? `[\`${name}\`](#${anchor})` : link;
+    });
+  });
   converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
     // Remove each message's codec type, which has the same name as the message but is not exported.
     for (const alias of project.getReflectionsByKind(ReflectionKind.TypeAlias)) {
