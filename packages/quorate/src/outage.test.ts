@@ -1,5 +1,5 @@
 import { type AddressInfo, createServer } from 'node:net';
-import { afterEach, expect, test } from 'vitest';
+import { afterEach, expect, test, vi } from 'vitest';
 import { Election, KvError, open, type Quorate, RpcError, Session, TestClock } from './index.ts';
 
 const members: Quorate[] = [];
@@ -46,11 +46,13 @@ test('locks, elections and sessions wait for a quorum, while other writes are at
   expect(outcomes.sort()).toEqual(['always', 'election', 'lock', 'session']);
 });
 
-test('a standalone member rejects a second voter, which it could never reach', async () => {
-  const db = await open({ inMemory: true });
+test('a standalone member warns when a second voter costs it the quorum', async () => {
+  const logger = { debug: vi.fn(), info: vi.fn(), warn: vi.fn(), error: vi.fn() };
+  const db = await open({ inMemory: true, logger });
   members.push(db);
-  await expect(db.cluster.memberAdd([await freeUrl()])).rejects.toMatchObject({ code: 'unhealthy' });
-  await db.text.put('key', 'value');
-  const added = await db.cluster.memberAdd([await freeUrl()], { isLearner: true });
-  expect(added.members.map(({ isLearner }) => isLearner).sort()).toEqual([false, true]);
+  const warning = ['added a voter, but this member does not listen for peers', expect.anything()];
+  await db.cluster.memberAdd(['http://127.0.0.1:1'], { isLearner: true });
+  expect(logger.warn).not.toHaveBeenCalledWith(...warning);
+  await db.cluster.memberAdd(['http://127.0.0.1:2']);
+  expect(logger.warn).toHaveBeenCalledWith(...warning);
 });

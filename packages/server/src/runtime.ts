@@ -90,7 +90,7 @@ export interface Runtime {
   /** How long the caller waits for the startup. Default: no limit. */
   readonly startTimeoutMs?: number | undefined;
   /**
-   * Receives the warnings of startup and discovery that must be visible. Default: {@link logger}.
+   * Receives the warnings of startup and membership that must be visible. Default: {@link logger}.
    */
   readonly startNotices?: Pick<Logger, 'warn'>;
   /** Names of settings and commands in startup errors. Default: those of kvd. */

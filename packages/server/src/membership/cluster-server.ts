@@ -102,8 +102,16 @@ export class ClusterServer {
    * tooManyLearners, notEnoughStarted, unhealthy or a proposal timeout.
    */
   async memberAdd({ peerURLs, isLearner }: MemberAddRequest): Promise<MemberAddResponse> {
+    const { config, runtime } = this.#options;
     const peerUrls = sortedPeerUrls(peerURLs);
     const { id, members } = await this.#changes.proposeInTurn(() => this.#checkAdd(peerUrls, isLearner));
+    if (config.embedded === 'standalone' && !isLearner) {
+      (runtime.startNotices ?? runtime.logger).warn('added a voter, but this member does not listen for peers', {
+        advice:
+          'it has no quorum until you reopen it with the cluster option and start the new member; to undo the change, ' +
+          'start kvd once on its data directory with --force-new-cluster',
+      });
+    }
     const member = Member.create({ id, peerURLs: peerUrls, isLearner });
     return MemberAddResponse.create({ header: this.#options.headers.header(0), member, members });
   }
@@ -119,22 +127,9 @@ export class ClusterServer {
       live.state.members.check(change);
       throw new KvError('tooManyLearners');
     }
-    if (!isLearner) this.#checkCanHavePeers();
     this.#changes.checkQuorum(change);
     const type = isLearner ? ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE : ConfChangeType.CONF_CHANGE_ADD_NODE;
     return { type, record };
-  }
-
-  /**
-   * A standalone member does not listen for peers, so a second voter would cost it the quorum for good. If its
-   * placeholder URL has been updated, it is about to be reopened with a cluster.
-   */
-  #checkCanHavePeers(): void {
-    const { config, memberId, runtime } = this.#options;
-    const listedUrls = this.#members().find(({ id }) => id === memberId)?.peerURLs;
-    if (config.embedded !== 'standalone' || listedUrls?.join() !== config.initialCluster[0]?.peerUrls.join()) return;
-    runtime.logger.warn('rejected a new voter, because this member was opened without the cluster option');
-    throw new KvError('unhealthy');
   }
 
   /**
