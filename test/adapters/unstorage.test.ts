@@ -64,6 +64,19 @@ test('quorateDriver behaves like the memory driver with TTLs', fuzzing, async ()
   );
 });
 
+test('an enclosing base lists and watches the items of an inner one, but not their deadlines', async () => {
+  const db = new TimedCluster().client();
+  const outer = createStorage({ driver: quorateDriver(db, { base: 'app' }) });
+  const inner = createStorage({ driver: quorateDriver(db, { base: 'app/cache' }) });
+  const changed: string[] = [];
+  await outer.watch((_event, name) => changed.push(name));
+  await inner.setItem('k', 1, { ttl: 60 });
+  await outer.setItem('last', 1);
+  await expect.poll(() => changed).toEqual(['cache:k', 'last']);
+  expect(await outer.getKeys()).toEqual(['cache:k', 'last']);
+  await outer.dispose();
+});
+
 function storageOf(driver: (base: string) => Driver): Storage {
   return createStorage({ driver: driver('root') }).mount('mount', driver('mounted'));
 }

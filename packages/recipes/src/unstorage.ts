@@ -88,7 +88,7 @@ function watchItems(
       },
       change: ({ type, kv }) => {
         const event = type === EventType.DELETE ? 'remove' : 'update';
-        callListener(callback, event, items.nameOf(kv));
+        if (items.isItem(kv)) callListener(callback, event, items.nameOf(kv));
       },
       problem: (error) => {
         if (!isBegun) ended.abort();

@@ -12,6 +12,8 @@ import { isExpired } from '../shared/deadline.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
 import { scan } from '../shared/scan.ts';
 
+const deadlineSuffix = '~deadline/';
+
 export class StoredItems {
   /** The key prefix of the items. */
   readonly prefix: string;
@@ -20,7 +22,7 @@ export class StoredItems {
 
   constructor(db: ValueSpace, base: string) {
     this.prefix = `${base}/`;
-    this.#deadlinePrefix = `${base}~deadline/`;
+    this.#deadlinePrefix = base + deadlineSuffix;
     this.#db = db;
   }
 
@@ -37,7 +39,14 @@ export class StoredItems {
       this.#passedDeadlines(base),
       this.#db.kv.get(this.prefix + base, { prefix: true, keysOnly: true }),
     ]);
-    return kvs.filter((item) => this.#isLive(item, passed.get(this.nameOf(item)))).map((item) => this.nameOf(item));
+    return kvs
+      .filter((item) => this.isItem(item) && this.#isLive(item, passed.get(this.nameOf(item))))
+      .map((item) => this.nameOf(item));
+  }
+
+  /** Returns false for a deadline of a driver whose base is inside this one. The keys of unstorage contain no slash. */
+  isItem({ key }: KeyValue): boolean {
+    return !key.includes(deadlineSuffix, Buffer.byteLength(this.prefix));
   }
 
   /** Returns the key by which unstorage knows an item. */
