@@ -95,7 +95,9 @@ test('renders keys and values as text and never executes them', needsChromium, a
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
   const { page } = dashboard;
   const value = page.getByRole('region', { name: 'Value' });
-  await dashboard.go('keys?prefix=odd/&separator=');
+  await dashboard.go('keys?prefix=odd/');
+  await page.getByLabel('Separator').fill('');
+  await page.getByLabel('Separator').press('Enter');
   await page.getByRole('link', { name: `odd/${markup}` }).click();
   await expect.poll(() => value.innerText(), pollOptions).toBe(markup);
   await page.getByRole('link', { name: 'U+202E' }).click();

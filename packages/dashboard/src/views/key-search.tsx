@@ -16,16 +16,18 @@ export function KeySearch({ selected, ...filter }: SearchProps): VNode {
   const { prefix, separator, at } = filter;
   const shown = toText(prefix) ?? plain(prefix);
   const [text, setText] = useState(shown);
+  const [typedSeparator, setTypedSeparator] = useState(separator);
   const states = useStates();
   /** The value of the time input; undefined while the input is hidden. */
   const [time, setTime] = useState<string>();
   useEffect(() => setText(shown), [shown]);
+  useEffect(() => setTypedSeparator(separator), [separator]);
   useEffect(() => setTime(undefined), [at]);
-  /** Applies a change along with the typed prefix. A new prefix closes the selected key. */
+  /** Applies a change along with the typed prefix and separator. A new prefix closes the selected key. */
   const go = (change: Partial<KeyFilter>): void => {
     const isSame = text === shown;
     location.hash = keysUrl(
-      { ...filter, ...(!isSame && { prefix: fromText(text) }), ...change },
+      { ...filter, separator: typedSeparator, ...(!isSame && { prefix: fromText(text) }), ...change },
       isSame ? selected : undefined,
     );
   };
@@ -51,9 +53,10 @@ export function KeySearch({ selected, ...filter }: SearchProps): VNode {
       <label class="short">
         Separator
         <input
-          value={toText(separator) ?? ''}
+          value={toText(typedSeparator) ?? ''}
           spellcheck={false}
           autocomplete="off"
+          onInput={({ currentTarget }) => setTypedSeparator(fromText(currentTarget.value))}
           onChange={({ currentTarget }) => go({ separator: fromText(currentTarget.value) })}
         />
       </label>
