@@ -1,8 +1,9 @@
 import { Deferred } from '@quorate/base';
 import { RpcError, StatusCode } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
-import { afterEach, describe, expect, test } from 'vitest';
+import { afterEach, describe, expect, test, vi } from 'vitest';
 import { Cache, type CacheOptions } from './cache.ts';
+import { captureWarnings } from './queue/testing/queue-cluster.ts';
 
 const caches: Cache[] = [];
 afterEach(() => {
@@ -62,6 +63,55 @@ describe('a cache', () => {
     await value(there.clear());
     expect(await value(there.get('1'))).toBeUndefined();
     expect(cluster.state).toEqual({});
+  });
+
+  test('deletes an entry without returning its value', async () => {
+    const { cluster, here, value } = await setUp();
+    await value(here.set('1', 'x'.repeat(100_000)));
+    const serve = vi.spyOn(cluster.network, 'serveUnary');
+    expect(await value(here.delete('1'))).toBe(true);
+    expect(serve.mock.results.map((result) => result.value.length < 100)).toEqual([true]);
+  });
+
+  test.each([
+    ['code', 499, true],
+    ['code', 500, false],
+    [undefined, 499, true],
+    [undefined, 500, false],
+  ])('deletes the value %s after %i ms of its 500, and returns %s', async (stored, afterMs, isDeleted) => {
+    const { cluster, clock, here, value } = await setUp({ ttl: 0.5 });
+    const wallMs = vi.spyOn(clock, 'wallMs').mockReturnValue(9_500);
+    await value(here.set('1', stored));
+    expect(JSON.parse(cluster.state['cache/users/values/1']!)).toEqual({ expires: 10_000, value: stored });
+    wallMs.mockReturnValue(9_500 + afterMs);
+    expect([await value(here.delete('1')), cluster.state]).toEqual([isDeleted, {}]);
+  });
+
+  test('returns true when it deletes an entry of 0.12.0', async () => {
+    const { cluster, clock, here, value } = await setUp();
+    for (const stored of [1, undefined]) {
+      cluster.put('cache/users/values/1', JSON.stringify({ value: stored, expires: clock.wallMs() + 1_000 }));
+      expect(await value(here.delete('1'))).toBe(true);
+    }
+  });
+
+  test('neither returns nor clears the entries of a cache whose name extends its own', async () => {
+    const { cluster, clock, here, value } = await setUp();
+    const other = new Cache(cluster.client(), 'users/admins', { ttl: 60, localBytesMax: 0 });
+    await value(here.set('values/1', 'user'));
+    await value(here.get('values/1'));
+    await value(other.set('1', 'admin'));
+    await clock.run(10);
+    expect(await value(here.get('values/1'))).toBe('user');
+    await value(here.clear());
+    expect(Object.keys(cluster.state)).toEqual(['cache/users/admins/values/1']);
+  });
+
+  test('warns about a name whose keys are among those of another cache', () => {
+    const warnings = captureWarnings();
+    const db = new MiniCluster().client();
+    for (const name of ['a/b', 'values', 'a/values2', 'a/claims']) new Cache(db, name, { ttl: 60, localBytesMax: 0 });
+    expect(warnings).toEqual([expect.stringContaining("'a/claims'")]);
   });
 
   test('expires a value on time even if its lease lives on', async () => {

@@ -18,6 +18,7 @@ import {
   parseStrictOptions,
   warn,
   warnOfMilliseconds,
+  warnOnce,
   within,
 } from '@quorate/client/internal';
 import type { Found } from './cache/entry.ts';
@@ -26,7 +27,6 @@ import { StoredEntries } from './cache/stored-entries.ts';
 import { callLimits } from './shared/call-limits.ts';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
-import { deletePrefix } from './shared/delete-prefix.ts';
 
 /** Options of a cache. */
 export interface CacheOptions {
@@ -116,6 +116,7 @@ export class Cache<Value = unknown> {
     checkLoaderTimeout(loaderTimeoutMs);
     if (onStoreError !== undefined && typeof onStoreError !== 'function')
       throw new TypeError(`onStoreError must be a function, not ${inspect(onStoreError)}`);
+    warnOfOverlap(name);
     this.#db = db;
     this.#name = name;
     this.#prefix = `cache/${name}/`;
@@ -191,7 +192,7 @@ export class Cache<Value = unknown> {
 
   /** Deletes all entries. */
   async clear(limits: Limits = {}): Promise<void> {
-    await deletePrefix(this.#db, this.#prefix, parseStrictOptions('clear', limits, limitNames));
+    await this.#stored.clear(parseStrictOptions('clear', limits, limitNames));
     this.#loads.clear();
     this.#copies.clear();
   }
@@ -267,7 +268,9 @@ export class Cache<Value = unknown> {
   }
 
   #see({ type, kv }: WatchEvent): void {
-    const { isClaim, name } = this.#stored.kindOf(kv.key.toString());
+    const kind = this.#stored.kindOf(kv.key.toString());
+    if (kind === undefined) return;
+    const { isClaim, name } = kind;
     const isDelete = type === EventType.DELETE;
     if (!isClaim) {
       this.#copies.change(name, kv.modRevision, () => (isDelete ? undefined : this.#stored.parse(kv)));
@@ -284,6 +287,13 @@ function keyText(key: unknown): string {
   const text = key === undefined || key === null || typeof key === 'function' ? undefined : String(key);
   if (text !== undefined && !text.startsWith('[object ')) return text;
   throw new TypeError(`a cache key must be a string or a number, not ${inspect(key, { depth: 0 })}`);
+}
+
+function warnOfOverlap(name: string): void {
+  const outer = /^(.*?)\/(?:values|claims)(?:\/|$)/s.exec(name)?.[1];
+  if (outer === undefined) return;
+  const text = `the keys of cache ${inspect(name)} overlap with those of a cache named ${inspect(outer)}`;
+  warnOnce(`${text}; avoid "/values" and "/claims" in the name of a cache`, 'overlapping caches');
 }
 
 function checkEntryTtl(ttl: number): void {

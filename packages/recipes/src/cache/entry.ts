@@ -1,4 +1,8 @@
-/** The entries of a cache. */
+/**
+ * The entries of a cache. Their JSON starts with the deadline, padded to a fixed width, so that a
+ * transaction can compare it without returning the value.
+ */
+import { type Compare, compare } from '@quorate/client';
 
 /** The JSON value of an entry's key. */
 export interface Entry<Value> {
@@ -22,3 +26,20 @@ export const offlineRevision = 0;
  * Marks a value that the cluster did not store. No event would invalidate it, so it is not kept.
  */
 export const unstoredRevision = -1;
+
+const deadlineField = '{"expires":';
+const deadlineWidth = 15;
+
+export function encodeEntry({ value, expires }: Entry<unknown>): string {
+  const valueField = JSON.stringify({ value }).slice(1);
+  return startOf(Math.ceil(expires)) + (valueField === '}' ? valueField : `,${valueField}`);
+}
+
+/** Returns comparisons that hold if the key has an expired entry, unless 0.12.0 or earlier wrote it. */
+export function hasExpiredEntry(key: string, nowMs: number): Compare[] {
+  return [compare.value(key, '>', deadlineField), compare.value(key, '<', startOf(Math.floor(nowMs) + 1))];
+}
+
+function startOf(deadlineMs: number): string {
+  return deadlineField + String(deadlineMs).padStart(deadlineWidth);
+}

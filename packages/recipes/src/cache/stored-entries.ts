@@ -5,6 +5,7 @@
  */
 import {
   ClosedError,
+  type Compare,
   compare,
   KvError,
   type Limits,
@@ -13,10 +14,11 @@ import {
   type TxnResponse,
   type ValueSpace,
 } from '@quorate/client';
-import { isTransient, valuesOnly, withTtlLeases } from '@quorate/client/internal';
+import { isTooLarge, isTransient, valuesOnly, within, withTtlLeases } from '@quorate/client/internal';
 import { isExpired } from '../shared/deadline.ts';
+import { deletePrefix } from '../shared/delete-prefix.ts';
 import { type Claim, isHeld, releaseClaim, takeClaim } from './claims.ts';
-import { type Entry, type Found, offlineRevision, unstoredRevision } from './entry.ts';
+import { type Entry, encodeEntry, type Found, hasExpiredEntry, offlineRevision, unstoredRevision } from './entry.ts';
 
 /** How long a process waits for the cluster before it loads a value without it. */
 const outageTimeoutMs = 5_000;
@@ -92,28 +94,40 @@ export class StoredEntries<Value> {
 
   /** An entry that had expired does not count as deleted. */
   async delete(key: string, limits: Limits): Promise<{ readonly revision: number; readonly isDeleted: boolean }> {
-    const send = (prevKv: boolean): Promise<ResponseWithHeader<TxnResponse>> =>
-      this.#db.kv.txn(
-        { success: [op.delete(this.#valueKey(key), { prevKv }), op.delete(this.#claimKey(key))] },
-        limits,
-      );
-    const { header, responses } = await send(true).catch((error: unknown) => {
+    const deletes = [op.delete(this.#valueKey(key)), op.delete(this.#claimKey(key))];
+    // It does not request `prevKv`, because the cluster stores the response of a write for its retries.
+    const send = (conditions: Compare[]): Promise<ResponseWithHeader<TxnResponse>> =>
+      this.#db.kv.txn({ compare: conditions, success: deletes, failure: deletes }, limits);
+    let conditions = hasExpiredEntry(this.#valueKey(key), this.#db.clock.wallMs());
+    const { header, succeeded, responses } = await send(conditions).catch((error: unknown) => {
+      if (!(error instanceof KvError && error.code === 'permissionDenied')) throw error;
       // A user who only invalidates entries needs no permission to read them.
-      if (error instanceof KvError && error.code === 'permissionDenied') return send(false);
-      throw error;
+      conditions = [];
+      return send(conditions);
     });
-    const {
-      deleted,
-      prevKvs: [previous],
-    } = responses[0]!.responseDeleteRange!;
-    const isDeleted = deleted > 0 && !isExpired(this.#db.clock, previous && this.parse(previous)?.entry.expires);
-    return { revision: header.revision, isDeleted };
+    const wasExpired = conditions.length > 0 && succeeded;
+    return { revision: header.revision, isDeleted: responses[0]!.responseDeleteRange!.deleted > 0 && !wasExpired };
   }
 
-  /** Maps a key of the cluster back to its cache key, and tells claims from entries. */
-  kindOf(key: string): { readonly isClaim: boolean; readonly name: string } {
+  /** Deletes only claims and entries, because the prefix also covers caches named `NAME/OTHER`. */
+  async clear(limits: Limits): Promise<void> {
+    // Claims go first, so that no earlier load can store its value afterwards.
+    const prefixes = [this.#claimKey(''), this.#valueKey('')];
+    try {
+      await this.#db.kv.txn({ success: prefixes.map((prefix) => op.delete(prefix, { prefix: true })) }, limits);
+    } catch (error) {
+      if (!isTooLarge(error)) throw error;
+      await within(this.#db, limits, async (signal) => {
+        for (const prefix of prefixes) await deletePrefix(this.#db, prefix, { ...limits, signal });
+      });
+    }
+  }
+
+  /** Maps a key of the cluster back to its cache key. Returns undefined for a key of another cache. */
+  kindOf(key: string): { readonly isClaim: boolean; readonly name: string } | undefined {
     const isClaim = key.startsWith(this.#claimKey(''));
-    return { isClaim, name: key.slice((isClaim ? this.#claimKey('') : this.#valueKey('')).length) };
+    const prefix = isClaim ? this.#claimKey('') : this.#valueKey('');
+    return key.startsWith(prefix) ? { isClaim, name: key.slice(prefix.length) } : undefined;
   }
 
   #valueKey(key: string): string {
@@ -125,8 +139,7 @@ export class StoredEntries<Value> {
   }
 
   #textOf(value: Value, ttl: number): string {
-    const entry: Entry<Value> = { value, expires: this.#db.clock.wallMs() + ttl * 1_000 };
-    return JSON.stringify(entry);
+    return encodeEntry({ value, expires: this.#db.clock.wallMs() + ttl * 1_000 });
   }
 
   async #read(

@@ -102,6 +102,20 @@ test('endSessionsOf destroys the sessions of that user only', async () => {
   expect(await sessions.get('new')).toBeDefined();
 });
 
+test('endSessionsOf returns no session in the response of a write', async () => {
+  const { cluster, sessions } = setUp({ userOf });
+  await sessions.set('a', loginOf('ada'));
+  const { serveUnary } = cluster.network;
+  const responses: Buffer[] = [];
+  cluster.network.serveUnary = (endpoint, path, request) => {
+    const response = serveUnary(endpoint, path, request);
+    if (path.endsWith('/Txn')) responses.push(response as Buffer);
+    return response;
+  };
+  expect(await sessions.endSessionsOf('ada')).toBe(1);
+  expect(responses.map((response) => response.includes('ada'))).toEqual([false]);
+});
+
 test('the last overload of endSessionsOf, which generic wrappers use, accepts both call forms', () => {
   type Calls = [string] | [string, { timeoutMs: number }] | [string, number];
   expectTypeOf<Calls>().toExtend<Parameters<ExpressStore['endSessionsOf']>>();

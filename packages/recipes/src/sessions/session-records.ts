@@ -272,14 +272,12 @@ export class SessionRecords {
       return putMany(this.#db.text.scan(userKeys, call), async ([userKey, state]) => {
         if (state === ended) return;
         const key = prefix + userKey.slice(userKeys.length);
-        const deleteSession = op.txn({
-          compare: [compare.value(key, '!=', tombstone)],
-          success: [op.delete(key, { prevKv: true })],
-        });
+        // A separate read, because the cluster would store a `prevKv` for the retries of the write.
+        const { kvs } = await this.#db.kv.get(key, undefined, valuesOnly(call));
+        const deleteSession = op.txn({ compare: [compare.value(key, '!=', tombstone)], success: [op.delete(key)] });
         const success = [deleteSession, op.put(userKey, ended, { ignoreLease: true })];
         const { responses } = await this.#db.kv.txn({ compare: [compare.version(userKey, '>', 0)], success }, call);
-        const deleted = responses[0]?.responseTxn?.responses[0]?.responseDeleteRange?.prevKvs[0];
-        if (deleted !== undefined && this.#isLive(deleted)) count += 1;
+        if (responses[0]?.responseTxn?.succeeded && kvs.every((stored) => this.#isLive(stored))) count += 1;
       });
     });
     return count;
