@@ -1,4 +1,4 @@
-import { SeededRandom } from '@quorate/base';
+import { SeededRandom, sleep } from '@quorate/base';
 import { scaled, testSeed } from '@quorate/base/testing';
 import { KvError, RpcError } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
@@ -75,6 +75,18 @@ test('names the version that it needs when socket.io-adapter is too old', async 
   onTestFinished(() => vi.doUnmock('socket.io-adapter'));
   const uncached = './socket.io.ts?old';
   await expect(import(uncached)).rejects.toThrow('needs socket.io-adapter 2.5.5');
+});
+
+test('closed replicas still deliver their broadcasts, and are not counted again', async () => {
+  const cluster = clusterWithLimit(() => 4_000);
+  const [a, b] = await startPair(cluster);
+  const c = startReplica(cluster, 'c');
+  await cluster.clock.run(1_000);
+  await Promise.all([b.close(), c.close()]);
+  const messages = ['left', 'b'.repeat(20_000), 'c'.repeat(20_000)];
+  await cluster.clock.settle(Promise.all([b.emit(messages[0]), b.emit(messages[1]), c.emit(messages[2])]));
+  await cluster.clock.run(10);
+  expect([new Set(a.received), await a.adapter.serverCount()]).toEqual([new Set(messages), 1]);
 });
 
 describe('local clients', () => {
@@ -229,6 +241,18 @@ describe('a new namespace', () => {
       expect(await outcomeOf(cluster, fetchIds())).toEqual([[id], 'prompt']);
       await close();
     }
+  });
+
+  test('finds a replica that started while the only other one was closing', async () => {
+    const cluster = new MiniCluster();
+    const a = startReplica(cluster, 'a');
+    await cluster.clock.run(1_000);
+    const txn = a.db.kv.txn.bind(a.db.kv);
+    vi.spyOn(a.db.kv, 'txn').mockImplementation((...call) => sleep(cluster.clock, 400).then(() => txn(...call)));
+    void a.adapter.close();
+    startReplica(cluster, 'b');
+    await cluster.clock.run(2_000);
+    expect(await outcomeOf(cluster, startReplica(cluster, 'c').fetchIds())).toEqual([['b', 'c'], 'prompt']);
   });
 
   test('stops waiting in an outage, and never waits with the local flag', async () => {

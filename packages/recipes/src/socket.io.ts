@@ -58,6 +58,8 @@ interface Extensions {
   /** The only replica that reads the other fields. Default: all. */
   readonly to?: string | undefined;
   readonly fragment?: Fragment;
+  /** Identifies the sender of a fragment that has {@link uncountedUid}. */
+  readonly from?: string | undefined;
   /** Replaces a response to `fetchSockets` that could not be published. */
   readonly failure?: { readonly requestId: string; readonly reason: string };
   /** The number of replicas that the sender knows, including itself. */
@@ -65,6 +67,9 @@ interface Extensions {
 }
 
 type Message = (ClusterMessage | ClusterResponse) & Extensions;
+
+/** The base class delivers the messages of this sender, but does not count it as a replica. */
+const uncountedUid = 'emitter';
 
 const optionNames: OptionTable<AdapterOptions> = {
   name: true,
@@ -110,6 +115,7 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   #messageCount = 0;
   /** The count for the close notice. */
   #finalServerCount: number | undefined;
+  #hasSentCloseNotice = false;
 
   constructor(nsp: SocketNamespace, db: ValueSpace, channel: string, options: AdapterOptions) {
     const { name: _, onGap, onProblem, ...heartbeats } = options;
@@ -215,8 +221,10 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   /** Serializes and queues the message during the call. Reports a failure, because no caller can. */
   async #send(message: Message, to?: string): Promise<void> {
     try {
-      const bytes = encodeMessage(message);
-      const heartbeat = { type: MessageType.HEARTBEAT, uid: message.uid, nsp: message.nsp, to };
+      // The other replicas would count this one again if they saw its uid after the close notice.
+      const sender = this.#hasSentCloseNotice ? { uid: uncountedUid, from: this.uid } : { uid: this.uid };
+      const bytes = encodeMessage({ ...message, uid: sender.uid });
+      const heartbeat = { type: MessageType.HEARTBEAT, ...sender, nsp: message.nsp, to };
       const splitter = new MessageSplitter(this.#messageCount++, bytes, heartbeat);
       // In the handle's queue, a large message would delay the heartbeats of the other namespaces.
       if (bytes.length > fragmentBytesMax) this.#ownPublisher ??= Publisher.of(this.#db).fork(this.#lastPublish);
@@ -232,7 +240,6 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   }
 
   #sendHeartbeat(extensions: Extensions): void {
-    // After the close notice, the other replicas would count this one again.
     if (!this.#closed.signal.aborted) this.publish({ type: MessageType.HEARTBEAT, ...extensions });
   }
 
@@ -281,9 +288,11 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
     }
   }
 
-  #receiveExtensions({ uid, nsp, to, fragment, failure, serverCount }: Message): void {
+  #receiveExtensions({ uid, from = uid, nsp, to, fragment, failure, serverCount }: Message): void {
+    // The sender closed without knowing this replica, so its notice must not stay the channel's last message.
+    if (serverCount === 1) this.#sendHeartbeat({});
     if (to !== undefined && serverCount !== undefined) this.#discovery.replied(serverCount);
-    const whole = fragment && this.#reassembler.add(uid, fragment);
+    const whole = fragment && this.#reassembler.add(from, fragment);
     if (whole) this.#receive(whole);
     if (failure) {
       // The base class cannot fail a request, so `fetchSockets` finds the error among the sockets.
@@ -305,5 +314,6 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
     this.#reassembler.clear();
     this.#finalServerCount = await serverCount;
     super.close();
+    this.#hasSentCloseNotice = true;
   }
 }
