@@ -192,6 +192,42 @@ test('starts a worker in other processes only for a run that takes more than a s
   expect(workerCounts).toEqual([1, 2]);
 });
 
+describe('a retry with a short backoff', () => {
+  /** Requests a run in the first of several processes, where it fails. Returns the process and time of each attempt. */
+  async function attemptsOf(processCount: number, options: Partial<ScheduleOptions>, hasCrashedPeer = false) {
+    const { cluster, clock, db } = setUp();
+    const attempts: [process: number, atMs: number][] = [];
+    const all = { ...nightly, attempts: 2, backoffMs: 0, onFailed() {}, ...options };
+    if (hasCrashedPeer) await db.kv.put('queue/schedule:report/process/crashed', '{}');
+    const [first] = Array.from({ length: processCount }, (_, i) =>
+      schedule(cluster.connect(), 'report', all, async ({ signal }) => {
+        attempts.push([i, clock.nowMs() - startMs]);
+        if (i > 0) return;
+        if (options.attemptTimeoutMs === undefined) throw new Error('broken');
+        await once(signal, 'abort');
+      }),
+    );
+    await clock.run(1_000);
+    const startMs = clock.nowMs();
+    await cluster.settle(first!.runNow());
+    await clock.run(5_000);
+    return attempts.map(([process, atMs]) => `process ${process} after ${Math.floor(atMs / 500) / 2} s`);
+  }
+
+  test.each([{}, { backoffMs: 20 }, { attemptTimeoutMs: 50 }])('runs in another process, with %o', async (options) => {
+    expect(await attemptsOf(2, options)).toEqual(['process 0 after 0 s', 'process 1 after 0 s']);
+  });
+
+  test('is not delayed in the only process', async () => {
+    expect(await attemptsOf(1, {})).toEqual(['process 0 after 0 s', 'process 0 after 0 s']);
+  });
+
+  test('waits once for a crashed process', async () => {
+    const attempts = await attemptsOf(1, { attempts: 3 }, true);
+    expect(attempts).toEqual(['process 0 after 0 s', 'process 0 after 2 s', 'process 0 after 2 s']);
+  });
+});
+
 describe('close', () => {
   const closeNested = async (report: Schedule, depth: number): Promise<void> =>
     await (depth === 0 ? report.close() : closeNested(report, depth - 1));

@@ -228,8 +228,8 @@ export class Schedule {
 
   /**
    * Stops starting runs in this process and waits for the current one. If a limit is reached first,
-   * the run's signal is aborted, another process retries the run, and the call rejects. A run that
-   * awaits this call is not waited for, but the limits still apply to it.
+   * the run's signal is aborted, another process retries the run, and the call rejects. Inside a
+   * run, do not await it: write `void schedule.close()`.
    */
   async close(limits: Limits = {}): Promise<void> {
     const own = parseOptions('close', limits, shutdownLimitNames);

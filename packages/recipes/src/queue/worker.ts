@@ -94,7 +94,7 @@ export class Worker<Data> {
    * Stops claiming jobs, and resolves when all handlers have returned. One that has timed out gets
    * ten more seconds, unless `waitForTimedOutHandlers` is set. On timeout or abort, it aborts their
    * signals, requeues their jobs without using up an attempt, and rejects. That cleanup takes at
-   * most one more second.
+   * most one more second. A handler that awaits this call deadlocks: write `void worker.close()`.
    */
   close(limits?: Limits): Promise<void>;
   async close(given: Limits = {}, ...extra: unknown[]): Promise<void> {

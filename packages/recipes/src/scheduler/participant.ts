@@ -6,7 +6,9 @@ import type { ActiveJob, WorkOptions } from '../queue/job.ts';
 import type { Worker } from '../queue/worker.ts';
 import { AwaitProbe } from './await-probe.ts';
 import type { DueTime, ScheduleContext } from './context.ts';
+import { processPrefix } from './processes.ts';
 import { Registration } from './registration.ts';
+import { RetryHandoff } from './retry-handoff.ts';
 import type { GroupMember } from './schedule-group.ts';
 
 type Handler = (job: ActiveJob<DueTime>) => unknown;
@@ -25,7 +27,10 @@ export class Participant implements GroupMember {
   readonly #idleMs: number;
   readonly #wakeup = new Wakeup();
   readonly #probe: AwaitProbe;
+  readonly #handoff: RetryHandoff;
   #worker: Worker<DueTime> | undefined;
+  /** True while this process and, as of the latest read, another one declare the schedule. */
+  #hasPeers = false;
   /** Includes handlers that have timed out or committed their job. */
   #runningCount = 0;
   /** True if the latest read may be outdated. */
@@ -42,13 +47,19 @@ export class Participant implements GroupMember {
     this.#handler = handler;
     this.#options = options;
     this.#idleMs = Math.min(Math.max(ttl, 1), defaultTtl) * 1_000;
+    this.#handoff = new RetryHandoff(context);
     this.registration = new Registration(context, ttl, this);
     this.#probe = new AwaitProbe(`schedule_${this.registration.id}`);
   }
 
-  onChange({ type, kv }: WatchEvent): void {
+  onChange(event: WatchEvent): void {
+    const { type, kv } = event;
     const key = kv.key.toString();
-    if (key.startsWith(this.#context.keys.list('job'))) this.noteJob();
+    const isJob = key.startsWith(this.#context.keys.list('job'));
+    this.#handoff.onChange(event);
+    // A failed attempt rewrites the job, and its retry needs a worker in another process.
+    if (isJob && kv.version > 1) this.wake();
+    else if (isJob) this.noteJob();
     else if (type === EventType.DELETE && key === this.registration.key) this.wake();
   }
 
@@ -76,11 +87,13 @@ export class Participant implements GroupMember {
           await this.#wakeup.waitAtMost(db.clock, this.#worker && this.#idleMs, signal);
         if (!this.#isStale && this.#hasSeenJob) await this.#wakeup.waitAtMost(db.clock, standbyDelayMs, signal);
       } catch (error) {
-        if (signal.aborted || error instanceof ClosedError) return;
+        if (signal.aborted || error instanceof ClosedError) break;
         problems.report('participant', error);
         await sleep(db.clock, retryDelayMs(error), signal);
       }
     }
+    this.#hasPeers = false;
+    this.#handoff.end();
   }
 
   /** Call it after {@link run} has resolved. Settles like `Worker.close`. */
@@ -97,9 +110,11 @@ export class Participant implements GroupMember {
     const { db, keys, problems } = this.#context;
     this.#isStale = false;
     this.#hasSeenJob = false;
-    const success = [op.get(keys.list('job'), { prefix: true, countOnly: true }), op.get(this.registration.key)];
-    const [jobs, own] = (await db.kv.txn({ success }, { signal })).responses.map((one) => one.responseRange!);
+    const counts = [keys.list('job'), processPrefix(keys)].map((one) => op.get(one, { prefix: true, countOnly: true }));
+    const { responses } = await db.kv.txn({ success: [...counts, op.get(this.registration.key)] }, { signal });
+    const [jobs, processes, own] = responses.map((one) => one.responseRange!);
     signal.throwIfAborted();
+    this.#hasPeers = processes!.count > own!.kvs.length;
     if (jobs!.count > 0) this.#worker ??= this.#startWorker();
     // Only a running worker can report that its problem is over.
     if (jobs!.count > 0 || this.#runningCount > 0 || problems.has('worker')) this.#activeMs = db.clock.nowMs();
@@ -115,10 +130,16 @@ export class Participant implements GroupMember {
     const { queue, problems } = this.#context;
     const handler: Handler = async (job) => {
       this.#runningCount++;
+      let hasFailed = true;
       try {
-        return await this.#probe.run(() => this.#handler(job));
+        const result = await this.#probe.run(() => this.#handler(job));
+        hasFailed = job.signal.aborted;
+        return result;
       } finally {
         this.#runningCount--;
+        // By a later attempt, the other processes have had time to start their workers.
+        if (hasFailed && job.attempt === 1 && this.#hasPeers && this.#worker !== undefined)
+          this.#handoff.begin(this.#worker, job.token);
       }
     };
     return queue.work(handler, {
