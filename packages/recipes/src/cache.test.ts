@@ -1,5 +1,5 @@
 import { Deferred } from '@quorate/base';
-import { RpcError, StatusCode } from '@quorate/client';
+import { KvError, RpcError, StatusCode } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { Cache, type CacheOptions } from './cache.ts';
@@ -104,6 +104,15 @@ describe('a cache', () => {
     await clock.run(10);
     expect(await value(here.get('values/1'))).toBe('user');
     await value(here.clear());
+    expect(Object.keys(cluster.state)).toEqual(['cache/users/admins/values/1']);
+  });
+
+  test('clears in several writes if one is too large', async () => {
+    const cluster = new MiniCluster();
+    const db = cluster.client();
+    for (const key of ['admins/values/1', 'claims/1', 'values/2']) cluster.put(`cache/users/${key}`, '');
+    vi.spyOn(db.kv, 'txn').mockRejectedValueOnce(new KvError('requestTooLarge'));
+    await cluster.clock.settle(new Cache(db, 'users', { ttl: 60, localBytesMax: 0 }).clear());
     expect(Object.keys(cluster.state)).toEqual(['cache/users/admins/values/1']);
   });
 
