@@ -50,6 +50,7 @@ export class CallRelay implements Relay {
     if (kind === FrameKind.close) {
       this.#calls.delete(id);
       call?.close();
+      if (frame.amount > 0) this.#writer.write(FrameKind.canceled, id, undefined, frame.amount);
     }
     if (!(call instanceof ChannelCall)) return;
     if (kind === FrameKind.message) call.requests?.send(frame.payload);

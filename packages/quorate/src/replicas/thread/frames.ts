@@ -19,7 +19,7 @@ export const FrameKind = {
   message: 4,
   /** The end of a stream's requests or responses. */
   end: 5,
-  /** Cancels a call, or releases its held response. */
+  /** Cancels a call, or releases its held response. An `amount` other than 0 requests a `canceled` frame. */
   close: 6,
   /** Lets a stream send `amount` more bytes. */
   credit: 7,
@@ -30,6 +30,8 @@ export const FrameKind = {
   failure: 10,
   /** Its value is an event of the replica. */
   event: 11,
+  /** Acknowledges a `close` frame, and repeats its `amount`. Version 1 never requests it. */
+  canceled: 12,
 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
 

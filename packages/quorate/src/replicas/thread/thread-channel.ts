@@ -24,6 +24,8 @@ import { ThreadReadCache } from './thread-read-cache.ts';
 export const writeWindowBytes: number = 16 * 1024 * 1024;
 /** The fraction of a memory limit that the window may take, like the member's pool of requests. */
 const writeWindowShare = 1 / 32;
+/** The estimated memory of the messages that start and cancel a call, apart from its request. */
+const canceledOverheadBytes = 1024;
 /** Keeps IDs small integers. */
 const idMask = 2 ** 30 - 1;
 /** The protobuf tag of a response's header: field 1, length-delimited. */
@@ -61,12 +63,16 @@ export class ThreadChannel implements Channel, InProcessChannel {
   readonly #writer: FrameWriter;
   readonly #paths = new Map<string, Path>();
   readonly #calls = new TransientMap<number, Call>();
-  /** It needs no limit, because the callers hold the memory of these writes anyway. */
-  readonly #waitingWrites = new Fifo<Call>();
+  readonly #waitingWrites = new WaitingCalls(this.#calls);
+  /** The other calls with a single request, which wait only while canceled calls fill the whole window. */
+  readonly #waitingReads = new WaitingCalls(this.#calls);
   readonly #writeWindowBytes: number;
   readonly #cache: ThreadReadCache;
   #state: ReplicaState | undefined;
-  #sentWriteBytes = 0;
+  /** The writes that were sent and have no response yet, plus `#canceledBytes`. */
+  #usedWindowBytes = 0;
+  /** The canceled calls that may still be in the port, because the thread has not acknowledged them. */
+  #canceledBytes = 0;
   #lastId = 0;
   #isStopped = false;
 
@@ -144,8 +150,14 @@ export class ThreadChannel implements Channel, InProcessChannel {
     this.#cache.receiving(kind === FrameKind.message);
     if (kind === FrameKind.heldResponse) this.#writer.write(FrameKind.close, id);
     const call = this.#calls.get(id);
-    if (call === undefined) return;
-    if (kind !== FrameKind.message) this.#forget(call);
+    if (call === undefined) {
+      if (kind === FrameKind.canceled) this.#releaseCanceled(frame.amount);
+      return;
+    }
+    if (kind !== FrameKind.message) {
+      this.#forget(call);
+      if (call.path.isWrite) this.#releaseWindow(call.request.length);
+    }
     if (kind === FrameKind.failure) call.receiver.fail(restoreError(frame.value as ErrorCopy));
     else if (kind === FrameKind.end) call.receiver.end?.();
     else {
@@ -199,9 +211,10 @@ export class ThreadChannel implements Channel, InProcessChannel {
     }
     this.#calls.set(call.id, call);
     if (signal !== undefined || timeoutMs !== undefined) this.#limit(call);
-    if (!path.isWrite || (this.#waitingWrites.length === 0 && this.#sentWriteBytes < this.#writeWindowBytes))
-      this.#send(call, timeoutMs ?? Number.NaN);
-    else this.#waitingWrites.push(call);
+    // Calls wait only while the window is full, so one that finds it open overtakes none.
+    const usedBytes = path.isWrite ? this.#usedWindowBytes : this.#canceledBytes;
+    if (usedBytes < this.#writeWindowBytes || kind === FrameKind.bidiStream) this.#send(call, timeoutMs ?? Number.NaN);
+    else this.#queueOf(call).push(call);
     return call;
   }
 
@@ -239,7 +252,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
   #send(call: Call, timeoutMs: number): void {
     const { path, request } = call;
     call.isSent = true;
-    if (path.isWrite) this.#sentWriteBytes += request.length;
+    if (path.isWrite) this.#usedWindowBytes += request.length;
     this.#writer.write(call.kind, call.id, request, timeoutMs, path.number, flagsOf(call.attempt.metadata));
   }
 
@@ -249,20 +262,84 @@ export class ThreadChannel implements Channel, InProcessChannel {
 
   #cancel(call: Call): void {
     if (!this.#isOpen(call)) return;
-    if (call.isSent) this.#writer.write(FrameKind.close, call.id);
     this.#forget(call);
+    if (!call.isSent) {
+      this.#queueOf(call).prune();
+      return;
+    }
+    // A posted message cannot be taken back, so the call stays in the window until the thread has read it.
+    const sizeBytes = call.request.length + canceledOverheadBytes;
+    this.#canceledBytes += sizeBytes;
+    this.#usedWindowBytes += call.path.isWrite ? canceledOverheadBytes : sizeBytes;
+    this.#writer.write(FrameKind.close, call.id, undefined, sizeBytes);
+  }
+
+  #queueOf(call: Call): WaitingCalls {
+    return call.path.isWrite ? this.#waitingWrites : this.#waitingReads;
   }
 
   #forget(call: Call): void {
     this.#calls.delete(call.id);
     call.timer?.cancel();
     if (call.onAbort !== undefined) call.attempt.signal!.removeEventListener('abort', call.onAbort);
-    if (!call.isSent || !call.path.isWrite) return;
-    this.#sentWriteBytes -= call.request.length;
-    while (this.#waitingWrites.length > 0 && this.#sentWriteBytes < this.#writeWindowBytes) {
-      const next = this.#waitingWrites.shift()!;
-      if (this.#isOpen(next) && !this.#isStopped) this.#send(next, Math.max(next.deadlineMs - this.#clock.nowMs(), 0));
-    }
+  }
+
+  #releaseCanceled(sizeBytes: number): void {
+    this.#canceledBytes -= sizeBytes;
+    this.#releaseWindow(sizeBytes);
+    while (this.#waitingReads.length > 0 && this.#canceledBytes < this.#writeWindowBytes)
+      this.#sendNext(this.#waitingReads);
+  }
+
+  #releaseWindow(sizeBytes: number): void {
+    this.#usedWindowBytes -= sizeBytes;
+    while (this.#waitingWrites.length > 0 && this.#usedWindowBytes < this.#writeWindowBytes)
+      this.#sendNext(this.#waitingWrites);
+  }
+
+  #sendNext(queue: WaitingCalls): void {
+    const call = queue.shift();
+    if (call === undefined) return;
+    const timeoutMs = call.deadlineMs - this.#clock.nowMs();
+    // The timer of an expired call is about to fail it. Without a deadline, this is NaN.
+    if (timeoutMs <= 0) return;
+    this.#send(call, timeoutMs);
+  }
+}
+
+/**
+ * Calls that have not been sent, oldest first. It needs no limit, because their callers hold their
+ * memory anyway. It stores only IDs, so that it does not retain the request of a canceled call.
+ */
+class WaitingCalls {
+  readonly #openCalls: TransientMap<number, Call>;
+  #ids = new Fifo<number>();
+
+  constructor(openCalls: TransientMap<number, Call>) {
+    this.#openCalls = openCalls;
+  }
+
+  /** Includes canceled calls that have not been pruned. */
+  get length(): number {
+    return this.#ids.length;
+  }
+
+  push(call: Call): void {
+    this.#ids.push(call.id);
+  }
+
+  /** Removes the oldest call, and returns it unless it was canceled. */
+  shift(): Call | undefined {
+    const call = this.#openCalls.get(this.#ids.shift()!);
+    return call?.isSent === false ? call : undefined;
+  }
+
+  /** Removes the canceled calls once they outnumber the open ones. */
+  prune(): void {
+    if (this.#ids.length <= 2 * this.#openCalls.size) return;
+    const ids = this.#ids;
+    this.#ids = new Fifo();
+    for (const id of ids) if (this.#openCalls.has(id)) this.#ids.push(id);
   }
 }
 

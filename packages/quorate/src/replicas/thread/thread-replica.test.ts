@@ -1,4 +1,5 @@
 /** Runs both ends of the protocol in one thread, over a port whose directions can be blocked. */
+import { setMaxListeners } from 'node:events';
 import { CorruptionError, FatalError, type LogFields, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { ClosedError, RpcError } from '@quorate/client';
@@ -7,7 +8,7 @@ import type { Replica } from '@quorate/fleet';
 import { KeyValue, PutResponse, ResponseHeader, Status, services } from '@quorate/proto';
 import type { Reply, ServerCall, ServerStream, ServiceMethod } from '@quorate/rpc';
 import { MemberChannel, MemberMemory, rawMethod } from '@quorate/server';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import type { Batch } from './frames.ts';
 import { unreadLogsMax } from './log-relay.ts';
 import { streamWindowBytes } from './protocol.ts';
@@ -196,6 +197,66 @@ describe('calls', () => {
     toThread.isBlocked = false;
     await run();
     expect(applied).toEqual(numbers);
+  });
+
+  /** Connects to a thread that is stalled at first, and records the first byte of each request that it runs. */
+  async function stalled(path: string) {
+    const served: number[] = [];
+    const handler = (request: Buffer, _call: ServerCall, reply: Reply<Buffer>): void => {
+      served.push(request[0]!);
+      reply.encoded(Buffer.alloc(0));
+    };
+    const connected = await connect([rawMethod(path, { kind: 'unary', handler })]);
+    connected.toThread.isBlocked = true;
+    const start = (byte: number, limits: Partial<Attempt> = {}): Promise<unknown> =>
+      failureOf(connected.replica.channel.unary(path, Buffer.alloc(mib, byte), { ...noLimits, ...limits }));
+    return { ...connected, served, start };
+  }
+  const fillingWindow = Array.from({ length: writeWindowBytes / mib }, (_, i) => i);
+
+  test.each([putPath, '/read'])('calls of %s that time out do not pile up for a stalled thread', async (path) => {
+    const { run, toThread, served, start } = await stalled(path);
+    for (const round of [1, 2]) {
+      toThread.isBlocked = true;
+      let last: Promise<unknown> | undefined;
+      for (let i = 0; i < 40; i++) {
+        if (i === 20) void start(100 + round);
+        last = start(i, { timeoutMs: 10 });
+        await run(10);
+      }
+      expect(toThread.queuedBytes).toBeLessThan(writeWindowBytes + mib);
+      expect(await last).toMatchObject({ status: Status.DEADLINE_EXCEEDED, sent: false });
+      toThread.isBlocked = false;
+      await run();
+      expect(served.splice(0)).toEqual([...fillingWindow, 100 + round]);
+    }
+  });
+
+  test('an abort sends none of the waiting writes that share its signal', async () => {
+    const { run, toThread, served, start } = await stalled(putPath);
+    const controller = new AbortController();
+    setMaxListeners(0, controller.signal);
+    for (let i = 0; i < 40; i++) void start(i, { signal: controller.signal });
+    void start(100);
+    controller.abort();
+    void start(101);
+    toThread.isBlocked = false;
+    await run();
+    expect(served).toEqual([...fillingWindow, 100, 101]);
+  });
+
+  test('a waiting write is not sent after its deadline, even if its timer is late', async () => {
+    const { clock, run, toThread, served, start } = await stalled(putPath);
+    for (const i of fillingWindow) void start(i);
+    const late = start(99, { timeoutMs: 10 });
+    void start(100);
+    const lateClock = vi.spyOn(clock, 'nowMs').mockReturnValue(clock.nowMs() + 10);
+    toThread.isBlocked = false;
+    await run();
+    lateClock.mockRestore();
+    await run(10);
+    expect(await late).toMatchObject({ status: Status.DEADLINE_EXCEEDED, sent: false });
+    expect(served).toEqual([...fillingWindow, 100]);
   });
 
   test('a memory limit shrinks the window of writes', async () => {
