@@ -39,7 +39,10 @@ function listen(path: string): Promise<Claim | undefined> {
       if (error.code === 'EADDRINUSE') resolve(undefined);
       else reject(error);
     });
-    const release = (): Promise<void> => new Promise((closed) => server.close(() => closed()));
-    server.listen({ path, exclusive: true }, () => resolve({ release, abandon: release }));
+    const release = async (): Promise<void> => void server.close();
+    const onListening = (): void => resolve({ release, abandon: release });
+    server.listen({ path, exclusive: true }, onListening);
+    // Fake timers can hold back the event, which uses `process.nextTick`.
+    if (server.listening) onListening();
   });
 }

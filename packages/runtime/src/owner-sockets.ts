@@ -79,7 +79,7 @@ async function listen(directory: string): Promise<(Claim & { readonly name: stri
   const name = randomBytes(nameBytes / 2).toString('hex');
   const server = createServer((connection) => connection.destroy());
   const abandon = async (): Promise<void> => {
-    if (server.listening) await new Promise((resolve) => server.close(resolve));
+    if (server.listening) server.close();
   };
   const release = async (): Promise<void> => {
     await rm(join(directory, name), { force: true });
@@ -125,6 +125,8 @@ function listenAt(server: Server, path: string): Promise<void> {
     // `exclusive` keeps a node:cluster worker from sharing the primary's socket. `writableAll` lets
     // a member that runs as another user probe it.
     server.listen({ path, exclusive: true, writableAll: true }, resolve);
+    // The socket is bound synchronously, but fake timers can hold back the event, which uses `process.nextTick`.
+    if (server.listening) resolve();
   });
 }
 
