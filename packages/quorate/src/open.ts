@@ -53,13 +53,12 @@ export async function openOn(
   }
   const { signal, timeoutMs } = options;
   const signals = signal === undefined ? [] : [signal];
-  const missing = options.shared === true ? 'quorum, or no owner of the shared directory,' : 'quorum';
   let obstacle: string | Error | undefined;
   const timeoutError = (): Error => {
     if (obstacle instanceof Error) return obstacle;
     return new StartError(
       obstacle === undefined
-        ? `no ${missing} was available within ${timeoutMs} ms`
+        ? timeoutMessageOf(options)
         : `the replica was not ready within ${timeoutMs} ms: ${obstacle}`,
     );
   };
@@ -75,6 +74,15 @@ export async function openOn(
     // An unusable certificate file is an invalid option.
     throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : error;
   }
+}
+
+/** Describes a timeout without a known obstacle. A standalone member has no quorum to wait for. */
+function timeoutMessageOf({ cluster, shared, timeoutMs }: OpenOptions): string {
+  const within = `within ${timeoutMs} ms`;
+  if (cluster !== undefined)
+    return `no quorum${shared === true ? ', or no owner of the shared directory,' : ''} was available ${within}`;
+  const failure = shared === true ? 'no owner of the shared directory was available' : 'the member did not start';
+  return `${failure} ${within}; look for a slow disk, and for work that fills libuv's thread pool`;
 }
 
 async function openUntil(

@@ -271,6 +271,12 @@ describe('aborting open()', () => {
     await expect(second).rejects.toThrow('no quorum was available within 50 ms');
     await expect(open({ dataDir: directory, ...lonely, signal: abort.signal })).rejects.toThrow('enough');
   });
+
+  test('the timeout of a standalone member does not blame a quorum', async () => {
+    await expect(open({ dataDir: directory, timeoutMs: 1 })).rejects.toThrow(
+      /^the member did not start within 1 ms; .* thread pool$/,
+    );
+  });
 });
 
 test.each([
