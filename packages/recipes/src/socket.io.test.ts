@@ -255,6 +255,26 @@ describe('a new namespace', () => {
     expect(await outcomeOf(cluster, startReplica(cluster, 'c').fetchIds())).toEqual([['b', 'c'], 'prompt']);
   });
 
+  test('waits for only half of the timeout of a broadcast with acknowledgments', async () => {
+    const cluster = new MiniCluster();
+    // The last message of a replica that has crashed.
+    const crashed = startReplica(cluster, 'crashed');
+    await cluster.clock.run(1_000);
+    crashed.db.close();
+    const { adapter, socket } = startReplica(cluster, 'a');
+    Object.assign(socket, { acks: new Map() });
+    adapter.broadcastWithAck({ data: ['hello'] }, { ...everyone, flags: { timeout: 800 } }, vi.fn(), vi.fn());
+    const startMs = cluster.clock.nowMs();
+    const counted = [adapter.serverCount(), adapter.serverCount()].map(async (count) => [
+      await count,
+      cluster.clock.nowMs() - startMs < 800,
+    ]);
+    expect(await cluster.clock.settle(Promise.all(counted))).toEqual([
+      [1, true],
+      [1, false],
+    ]);
+  });
+
   test('stops waiting in an outage, and never waits with the local flag', async () => {
     const cluster = new MiniCluster();
     cluster.network.dropsRequest = () => true;

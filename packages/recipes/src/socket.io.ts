@@ -116,6 +116,8 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   /** The count for the close notice. */
   #finalServerCount: number | undefined;
   #hasSentCloseNotice = false;
+  /** The timeout of the broadcast whose acknowledgments the next call of `serverCount` is for. */
+  #ackTimeoutMs: number | undefined;
 
   constructor(nsp: SocketNamespace, db: ValueSpace, channel: string, options: AdapterOptions) {
     const { name: _, onGap, onProblem, ...heartbeats } = options;
@@ -173,8 +175,16 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
     return published;
   }
 
+  /** Socket.IO has already started the broadcast's timeout, and calls `serverCount` right after this. */
+  override broadcastWithAck(...call: Parameters<Adapter['broadcastWithAck']>): void {
+    super.broadcastWithAck(...call);
+    this.#ackTimeoutMs = call[1].flags?.timeout;
+  }
+
   override async serverCount(): Promise<number> {
-    if (!this.#discovery.isComplete) await this.#discovery.completed;
+    const waitMs = (this.#ackTimeoutMs ?? Number.POSITIVE_INFINITY) / 2;
+    this.#ackTimeoutMs = undefined;
+    if (!this.#discovery.isComplete) await this.#discovery.completedWithin(waitMs);
     return super.serverCount();
   }
 

@@ -32,6 +32,15 @@ export class Discovery {
     return this.#completed.promise;
   }
 
+  /** Like {@link completed}, but resolves after `waitMs` at the latest. */
+  async completedWithin(waitMs: number): Promise<void> {
+    const expired = new Deferred<void>();
+    const limitMs = Math.min(waitMs, announcementTimeoutMs + replyTimeoutMs);
+    const timer = this.#db.clock.after(limitMs, () => expired.resolve());
+    await Promise.race([this.completed, expired.promise]);
+    timer.cancel();
+  }
+
   /** Reads the channel as of the subscription's revision, so that a sole replica need not wait for replies. */
   async checkIfAlone(revision: number, signal: AbortSignal): Promise<void> {
     try {
