@@ -24,11 +24,11 @@ import {
   type KnownCluster,
   ownPeerOf,
   ownUrlsOf,
-  RecoveryYieldedError,
   readSeatFile,
   recoverSeat,
   type SeatRecord,
   Startup,
+  YieldedError,
 } from '@quorate/formation';
 import {
   type FleetStatusResponse,
@@ -302,7 +302,7 @@ export class FleetReplica implements Replica, ReportedCluster {
       published = await this.#startMember(context);
     } catch (error) {
       if (error === stop.reason) return;
-      if (error instanceof RecoveryYieldedError) await this.#seat.markYielded(this.#runtime.disk);
+      if (error instanceof YieldedError) await this.#seat.markYielded(this.#runtime.disk, error);
       const fault = dataFaultOf(error);
       if (fault === undefined) throw error;
       this.#dispatch({ type: 'faulted', fault });
@@ -485,7 +485,7 @@ export class FleetReplica implements Replica, ReportedCluster {
         const fault = dataFaultOf(error);
         const fail = (): void => this.#options.onFatal(error);
         if (fault !== undefined) this.#dispatch({ type: 'faulted', fault });
-        else if (error instanceof RecoveryYieldedError) void this.#seat.markYielded(this.#runtime.disk).then(fail);
+        else if (error instanceof YieldedError) void this.#seat.markYielded(this.#runtime.disk, error).then(fail);
         else fail();
       },
       peerMethods: peerMethodsOf({

@@ -137,7 +137,8 @@ export function knownCluster({ phase, cluster, isConfirmed }: ReplicaState): Kno
   if (phase.at !== 'member') return cluster;
   const { members, epoch } = phase.member.view();
   // The list of a learner that is still catching up is older than the one that it was seated with.
-  const isOwnListBest = !isConfirmed && (epoch !== unknownEpoch || cluster.members.length === 0);
+  const isOwnListBest =
+    !isConfirmed && ((epoch !== unknownEpoch && members.length > 0) || cluster.members.length === 0);
   return {
     ...cluster,
     epoch: Math.max(epoch, cluster.epoch),

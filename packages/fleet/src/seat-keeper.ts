@@ -54,7 +54,7 @@ interface Report extends PeerSeatRequest {
 
 export class SeatKeeper implements SeatedMember {
   readonly identity: PeerIdentity;
-  readonly #options: JoinServerOptions;
+  readonly #options: JoinServerOptions & Pick<Automation['parts'], 'admission'>;
   readonly #locator: PeerLocator;
   readonly #addresses: AddressBook;
   readonly #settings: FleetSettings;
@@ -97,8 +97,8 @@ export class SeatKeeper implements SeatedMember {
   }
 
   view(): PeerSeatResponse {
-    const { leadership, live } = this.#options;
-    const members = (live.isServing ? this.#members() : []).map((member) =>
+    const { admission, leadership, live } = this.#options;
+    const members = (live.isServing && !admission.isReplaying ? this.#members() : []).map((member) =>
       PeerMember.create({ ...member, peerUrls: this.#addresses.usableUrls(member.peerUrls) }),
     );
     return PeerSeatResponse.create({ leader: leadership.leader, members, epoch: this.#locator.epoch });

@@ -1,7 +1,14 @@
 /** Keeps the seat file of a replica's member current, without delaying the replica's reports. */
 
 import type { Disk, Logger } from '@quorate/base';
-import { isSameCluster, readDiscoveryFile, recoverSeat, type SeatRecord, writeSeatFile } from '@quorate/formation';
+import {
+  isSameCluster,
+  readDiscoveryFile,
+  recoverSeat,
+  type SeatRecord,
+  writeSeatFile,
+  type YieldedError,
+} from '@quorate/formation';
 import { type DataFault, type PeerIdentity, unknownEpoch, walDirectory } from '@quorate/server';
 
 export class SeatRecorder {
@@ -26,12 +33,13 @@ export class SeatRecorder {
     this.#track(writeSeatFile(disk, record));
   }
 
-  /** Durably records that a pending recovery has yielded, and ignores later updates. Never rejects. */
-  async markYielded(disk: Disk): Promise<void> {
+  /** Durably records that the data has yielded to another cluster, and ignores later updates. Never rejects. */
+  async markYielded(disk: Disk, { winner }: YieldedError): Promise<void> {
     this.#hasYielded = true;
     await this.#writing;
+    const verdict = winner === 'restore' ? { isSupersededByRestore: true } : { hasYielded: true };
     const recovered = recoverSeat(disk, walDirectory);
-    this.#track(recovered.then((seat) => seat && writeSeatFile(disk, { ...seat, members: [], hasYielded: true })));
+    this.#track(recovered.then((seat) => seat && writeSeatFile(disk, { ...seat, members: [], ...verdict })));
     await this.#writing;
   }
 

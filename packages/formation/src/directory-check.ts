@@ -25,6 +25,7 @@ import {
   type Neighbors,
   noNeighbors,
   type StartDecision,
+  type Winner,
 } from './directory-rules.ts';
 import { readDiscoveryFile } from './discovery-file.ts';
 import { isSoleVoter, isStandalone, type Lineage } from './lineage.ts';
@@ -40,8 +41,15 @@ export interface CheckedMember {
   readonly live: LiveState;
 }
 
-/** A pending recovery has found a serving quorum. Its replica must record that before it fails. */
-export class RecoveryYieldedError extends StartError {}
+/** The data yields to a serving cluster. Its replica must record that before it fails. */
+export class YieldedError extends StartError {
+  readonly winner: Winner;
+
+  constructor(message: string, winner: Winner) {
+    super(message);
+    this.winner = winner;
+  }
+}
 
 /** How often a sole voter polls addresses that time out, since nothing else holds it back. */
 const attemptsMax = 3;
@@ -72,6 +80,7 @@ export async function checkMemberDirectory(
     isRecoveryPending: pending !== undefined,
     // A restore may start once the old voters are stopped.
     isAbandoned: seat?.hasYielded === true && pending !== undefined && !isWrittenByRestore(pending, stored.entries),
+    isSupersededByRestore: seat?.isSupersededByRestore === true,
     stored: { members: stored.members.map(memberOf), appliedIndex },
   } as const;
   // A directory that is rejected anyway must not announce an identity that another process may own.
@@ -110,7 +119,8 @@ function isWrittenByRestore(epochEntry: Entry, entries: readonly Entry[]): boole
 function errorOf(decision: StartDecision): StartError | undefined {
   if (decision.at === 'quarantine') return new StaleDataError(decision.reason, decision.kind, decision.successor);
   if (decision.at === 'start') return undefined;
-  return decision.yields ? new RecoveryYieldedError(decision.reason) : new StartError(decision.reason);
+  const { reason, yieldsTo } = decision;
+  return yieldsTo === undefined ? new StartError(reason) : new YieldedError(reason, yieldsTo);
 }
 
 function enforce(directory: Directory, config: MemberConfig, neighbors: Neighbors, runtime: Runtime): void {

@@ -1,5 +1,5 @@
 import { BootstrapPeer, BootstrapState, Member, PeerMember } from '@quorate/proto';
-import { kvdSettingNames, memberDefaults, servedMarker } from '@quorate/server';
+import { kvdSettingNames, memberDefaults, predecessorMarker, servedMarker } from '@quorate/server';
 import { describe, expect, test } from 'vitest';
 import {
   decideStart,
@@ -71,7 +71,7 @@ describe('a standalone store that joins a fleet', () => {
 });
 
 describe('a recovery or a restore', () => {
-  const recovered = { ...soleVoter, epoch: 5, removedIds: [2n, 3n] };
+  const recovered = { ...soleVoter, epoch: 5, removedIds: [2n, 3n, predecessorMarker(8n, 2n)] };
   const pending = { ...recovered, isRecoveryPending: true };
   const second = { ...pending, removedIds: [2n, 3n, servedMarker(3)] };
   const old = running({ ...voter, memberId: 2n, incarnation: 12n, leader: 3n, epoch: 1 });
@@ -106,11 +106,27 @@ describe('a recovery or a restore', () => {
     ['does not stop them from an address that is not listed', { isListed: false }, /^start$/],
     ['does not stop them while kvd serves it', { runsInFleet: false }, /^start$/],
     ['does not stop those of another cluster', { removedIds: [9n] }, /^start$/],
+    ['does not stop them while it has no quorum', { leader: 0n }, /^start$/],
+    ['does not stop a fleet at the addresses of a recovered one', { removedIds: [2n, 3n] }, /^start$/],
+    ['does not stop one at the addresses of its origin', { removedIds: [2n, predecessorMarker(9n, 2n)] }, /^start$/],
     ['does not stop them after their own, later recovery', { epoch: 2 }, /^start$/],
   ])('%s', (_name, other, expected) => {
-    const restored = running({ epoch: 5, removedIds: [2n, 3n], runsInFleet: true, ...other });
+    const restored = running({
+      epoch: 5,
+      removedIds: [2n, 3n, predecessorMarker(7n, 2n)],
+      runsInFleet: true,
+      ...other,
+    });
     expect(decide({ ...voter, epoch: 3 }, fleet(), { running: [restored] })).toMatch(expected);
   });
+});
+
+test('a voter that has found its restored backup refuses to start without it, until it is forced', () => {
+  const directory = { ...directoryOf(voter), isSupersededByRestore: true };
+  const decisions = [false, true].map((forceNewCluster) =>
+    decideStart(directory, { ...fleet(), forceNewCluster }, noNeighbors, kvdSettingNames),
+  );
+  expect(decisions.map(({ at }) => at)).toEqual(['reject', 'start']);
 });
 
 test('a restored member starts next to the remains of its old cluster, but not next to one that serves', () => {

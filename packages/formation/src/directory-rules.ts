@@ -54,6 +54,8 @@ export interface MemberDirectory extends Lineage {
   readonly divergence?: string | undefined;
   /** Whether it is a pending forced recovery that has yielded to a serving quorum before. */
   readonly isAbandoned?: boolean;
+  /** Whether an earlier process has found a serving restore of this cluster. */
+  readonly isSupersededByRestore?: boolean;
 }
 
 /** A running member. Its `members` are those at its applied index. */
@@ -73,16 +75,20 @@ export interface Quarantine {
 /** The other processes at the addresses that the settings and the directory name. */
 export type Neighbors = Pick<SearchResult, 'running' | 'starting' | 'others'>;
 
+/** The serving cluster that a directory yields to: the predecessor of its pending recovery, or its restored backup. */
+export type Winner = 'predecessor' | 'restore';
+
 export type StartDecision =
   | { readonly at: 'start'; readonly warning?: string }
-  /** If `yields`, the member is a pending recovery that has found a serving quorum. */
-  | { readonly at: 'reject'; readonly reason: string; readonly yields?: true }
+  | { readonly at: 'reject'; readonly reason: string; readonly yieldsTo?: Winner }
   | Quarantine;
 
 export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
 
 const start: StartDecision = { at: 'start' };
 const abandonAdvice = 'see "Abandon a recovery, or insist on it" in docs/fleet.md';
+const restoreAdvice =
+  'No data was changed. Move this directory aside, and start the replica again: see "Restore a fleet from a backup" in docs/fleet.md';
 
 /** Whether {@link decideStart} depends on the neighbors. Otherwise a restart waits for none. */
 export function dependsOnNeighbors(own: MemberDirectory, settings: StartSettings): boolean {
@@ -151,11 +157,16 @@ export function decideToContinue(
 
 /** A forced recovery makes this data the cluster's, whatever has happened since. */
 function checkRecordedFault(
-  { divergence: reason, isAbandoned = false }: MemberDirectory,
+  { divergence: reason, isAbandoned = false, isSupersededByRestore = false }: MemberDirectory,
   settings: StartSettings,
 ): StartDecision | undefined {
   if (settings.forceNewCluster) return undefined;
   if (reason !== undefined) return { at: 'quarantine', kind: 'diverged', reason };
+  if (isSupersededByRestore) {
+    return reject(
+      `an earlier process found that the cluster in the data directory was superseded by its restored backup. ${restoreAdvice}`,
+    );
+  }
   if (!isAbandoned) return undefined;
   return reject(
     'the data directory holds a forced recovery that has accepted no write, and an earlier process found that the cluster ' +
@@ -172,12 +183,12 @@ function checkRecoveries(
   if (!isFleet(settings)) return undefined;
   const listed = running.filter(({ isListed }) => isListed);
   // A backup that kvd serves, for example to inspect it, is not meant to replace the fleet.
-  const restored = listed.find((member) => member.runsInFleet === true && isRestoreOf(member, own));
+  const restored = listed.find(
+    (one) => one.runsInFleet === true && (hasQuorum(one) || isSoleVoter(one)) && isRestoreOf(one, own),
+  );
   if (restored !== undefined) {
-    return reject(
-      `the cluster in the data directory was superseded by its restored backup, which runs at ${restored.url}. Nothing was ` +
-        'changed. Move this directory aside, and start the replica again: see "Restore a fleet from a backup" in docs/fleet.md',
-    );
+    const reason = `the cluster in the data directory was superseded by its restored backup, which runs at ${restored.url}. ${restoreAdvice}`;
+    return { at: 'reject', reason, yieldsTo: 'restore' };
   }
   // A pending recovery has no other member, so any other leader is that of another history.
   const serving = listed.find((one) => {
@@ -189,7 +200,7 @@ function checkRecoveries(
   const reason =
     'the data directory holds a forced recovery or a restore that has accepted no write, but the cluster that it would ' +
     `replace has a quorum and runs at ${serving.url}. No data was changed: ${abandonAdvice}`;
-  return { at: 'reject', reason, yields: true };
+  return { at: 'reject', reason, yieldsTo: 'predecessor' };
 }
 
 /**

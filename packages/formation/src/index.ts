@@ -1,7 +1,7 @@
 export { type AddressBook, isListedAt, isPlaceholder, placeholderUrls } from './address-book.ts';
 export { type AgreementStep, type AgreementView, nextStep } from './agreement.ts';
 export type { Automation } from './automation.ts';
-export { RecoveryYieldedError } from './directory-check.ts';
+export { YieldedError } from './directory-check.ts';
 export { assertCanDiscover, Discovery, ownPeerOf, ownUrlsOf, type RunningCluster } from './discover.ts';
 export {
   type DiscoveryRecord,

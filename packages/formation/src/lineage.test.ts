@@ -1,5 +1,5 @@
 import { PeerMember } from '@quorate/proto';
-import { computeMemberId, epochMarker, epochOf, memberDefaults, nextEpoch } from '@quorate/server';
+import { computeMemberId, epochMarker, epochOf, memberDefaults, nextEpoch, predecessorMarker } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { currentMembers, descendsFrom, type Lineage, type Standing, standalonePeerUrl, standingOf } from './lineage.ts';
 
@@ -20,6 +20,8 @@ function led(one: Lineage, runId: number): Lineage {
 const original = lineage([1n, 2n, 3n]);
 const remover = lineage([2n, 3n, 4n], [1n]);
 const recovered = lineage([3n, 4n, 5n], [1n, 2n], 50);
+const restoredIds = [1n, 2n, 3n].flatMap((id) => [id, predecessorMarker(7n, id)]);
+const restored = lineage([6n, 7n, 8n], restoredIds, 40);
 const standaloneId = computeMemberId([standalonePeerUrl], memberDefaults.initialClusterToken);
 
 test.each<[string, Lineage, Lineage, Standing, Standing]>([
@@ -32,6 +34,10 @@ test.each<[string, Lineage, Lineage, Standing, Standing]>([
   ['a lost voter and the survivor', original, recovered, 'successor', 'outdated'],
   ['a voter that the old side has seated', lineage([6n, 7n, 8n], [1n, 2n, 3n]), recovered, 'successor', 'outdated'],
   ['two recoveries', recovered, lineage([1n], [2n, 3n], 60), 'successor', 'outdated'],
+  ['a fleet and its restore with the same cluster ID', original, restored, 'successor', 'outdated'],
+  ['a restore and a later recovery of its origin', restored, recovered, 'foreign', 'foreign'],
+  ['a restore and its own recovery', restored, lineage([7n], [...restoredIds, 6n, 8n], 50), 'successor', 'outdated'],
+  ['a voter that replays its log and the survivor', { ...original, members: [] }, recovered, 'successor', 'outdated'],
   ['a fork without epochs', lineage([1n, 2n, 6n], [3n]), { ...recovered, epoch: 1 }, 'foreign', 'foreign'],
   ['a learner that replays the log', { ...lineage([4n], [], 0), members: original.members }, recovered, 'peer', 'peer'],
   ['a sole voter and its grown cluster', lineage([1n]), lineage([2n, 1n, 3n]), 'successor', 'peer'],

@@ -13,6 +13,7 @@ import {
   memberDefaults,
   type PeerIdentity,
   type PeerInfo,
+  predecessorMarker,
   servedEpochOf,
   unknownEpoch,
 } from '@quorate/server';
@@ -58,6 +59,7 @@ export function isForeign(own: Lineage, other: Lineage): boolean {
   const [ours, theirs] = [incarnationsOf(own), incarnationsOf(other)];
   if ([...ours].some(([id, incarnation]) => (theirs.get(id) ?? incarnation) !== incarnation)) return true;
   if (isUnknownTo(own, other) || isUnknownTo(other, own)) return true;
+  if (isOvertakenRestore(own, other) || isOvertakenRestore(other, own)) return true;
   return (hasRemoved(own, other.memberId) || hasRemoved(other, own.memberId)) && !areRelated(own, other);
 }
 
@@ -141,14 +143,10 @@ export function descendsFrom(
   return remaining.length > 0 || (known.epoch !== unknownEpoch && removed.some(({ id }) => id !== standaloneMemberId));
 }
 
-/**
- * Whether `other` was restored from a backup of the cluster of `own`. It then has a later epoch, and
- * has removed a member that `own` knows, although it is a cluster of its own.
- */
+/** Whether `other` is a cluster of its own that was restored from a backup of `own`, after the last recovery of `own`. */
 export function isRestoreOf(other: Lineage, own: Lineage): boolean {
-  if (!isForeign(own, other) || !isEarlierEpoch(own.epoch ?? unknownEpoch, other.epoch ?? unknownEpoch)) return false;
-  const known = [...own.members.map(({ id }) => id), ...(own.removedIds ?? [])];
-  return known.some((id) => id !== standaloneMemberId && hasRemoved(other, id));
+  const isLater = isEarlierEpoch(own.epoch ?? unknownEpoch, other.epoch ?? unknownEpoch);
+  return isLater && hasPredecessor(other, own) && isForeign(own, other);
 }
 
 /** Whether `other` was superseded even before the latest recovery of `own`, by one that has served. */
@@ -179,6 +177,22 @@ export function describeMember({ url, clusterId }: Lineage & { readonly url: str
 /** A standalone member has never had a peer, so its own cluster could not have removed it. */
 function isUnknownTo(one: Lineage, { members }: Lineage): boolean {
   return isStandalone(one) && members.length > 0 && !members.some(({ id }) => id === one.memberId);
+}
+
+/**
+ * Whether `restore` has recorded that its backup came from the cluster of `origin`. Member IDs alone do not show that,
+ * because those of the initial members derive from their addresses.
+ */
+function hasPredecessor(restore: Lineage, origin: Lineage): boolean {
+  const known = [origin.memberId, ...origin.members.map(({ id }) => id), ...(origin.removedIds ?? [])];
+  const markers = known.filter((id) => id !== standaloneMemberId).map((id) => predecessorMarker(origin.clusterId, id));
+  // A cluster with the same marker descends from the same backup.
+  return markers.some((marker) => hasRemoved(restore, marker) && !hasRemoved(origin, marker));
+}
+
+/** Whether `origin` was recovered after `restore` was prepared. The epochs then do not show which one is in use. */
+function isOvertakenRestore(restore: Lineage, origin: Lineage): boolean {
+  return isEarlierEpoch(restore.epoch ?? unknownEpoch, origin.epoch ?? unknownEpoch) && hasPredecessor(restore, origin);
 }
 
 function hasRemoved({ removedIds }: Lineage, id: bigint): boolean {

@@ -21,10 +21,10 @@ import {
   standingOf,
 } from './lineage.ts';
 import { type FoundReplica, PeerSearch } from './peer-search.ts';
-import { isMovedReplica, isUnexpectedlyAlone } from './start-settings.ts';
+import { isFleet, isMovedReplica, isUnexpectedlyAlone } from './start-settings.ts';
 
 export interface PeerLocatorOptions extends AbsenceTrackerOptions {
-  readonly admission: { readonly epoch: number };
+  readonly admission: { readonly epoch: number; readonly isReplaying: boolean };
   readonly addresses: AddressBook;
 }
 
@@ -67,10 +67,11 @@ export class PeerLocator {
 
   /** Starts searching periodically. The member must be running. */
   start(): void {
-    const { config, consensus, runtime } = this.#options;
+    const { admission, config, consensus, runtime } = this.#options;
     this.#startedAtMs = runtime.clock.nowMs();
     // A moved replica has no other way to reach its peers.
-    this.#searchedAtMs = isMovedReplica(this.#lineage(), config) ? Number.NEGATIVE_INFINITY : this.#startedAtMs;
+    const mayHaveMoved = admission.isReplaying ? isFleet(config) : isMovedReplica(this.#lineage(), config);
+    this.#searchedAtMs = mayHaveMoved ? Number.NEGATIVE_INFINITY : this.#startedAtMs;
     consensus.onTick(() => this.#tick());
   }
 
@@ -151,6 +152,8 @@ export class PeerLocator {
   }
 
   #lineage(): Lineage {
+    // A past member list proves nothing, whereas the identity and the epoch are current.
+    if (this.#options.admission.isReplaying) return { ...this.#identity, members: [], epoch: this.epoch };
     const { state, appliedHistory: history } = this.#options.live;
     const { members } = state;
     return {

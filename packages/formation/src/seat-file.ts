@@ -23,9 +23,13 @@ export interface SeatRecord extends PeerIdentity, KnownCluster {
   readonly divergence?: string | undefined;
   /** Whether the data is a pending recovery that has yielded to a serving quorum. */
   readonly hasYielded?: boolean | undefined;
+  /** Whether the member has found a serving restore of its cluster. */
+  readonly isSupersededByRestore?: boolean | undefined;
 }
 
-interface StoredSeat extends Pick<SeatRecord, 'epoch' | 'hasYielded'>, Record<keyof PeerIdentity, string> {
+interface StoredSeat
+  extends Pick<SeatRecord, 'epoch' | 'hasYielded' | 'isSupersededByRestore'>,
+    Record<keyof PeerIdentity, string> {
   readonly members: readonly StoredMember[];
   /** Only 0.12.0 reads the kind. */
   readonly fault?: { readonly kind: string; readonly reason: string } | undefined;
@@ -58,6 +62,7 @@ export function writeSeatFile(disk: Disk, record: SeatRecord): Promise<void> {
     members: formatMembers(record.members),
     fault: record.divergence === undefined ? undefined : { kind: 'superseded', reason: record.divergence },
     hasYielded: record.hasYielded,
+    isSupersededByRestore: record.isSupersededByRestore,
   };
   return replaceFile(disk, fileName, `${JSON.stringify(stored, undefined, 2)}\n`);
 }
@@ -81,6 +86,7 @@ function parse(text: string): SeatRecord | undefined {
       members: parseMembers(stored.members),
       divergence: stored.fault?.reason,
       hasYielded: stored.hasYielded,
+      isSupersededByRestore: stored.isSupersededByRestore,
     };
   } catch {
     return undefined;

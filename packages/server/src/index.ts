@@ -45,6 +45,7 @@ export {
   isEarlierEpoch,
   nextEpoch,
   pendingEpochEntry,
+  predecessorMarker,
   servedEpochOf,
   servedMarker,
   unknownEpoch,
@@ -93,7 +94,7 @@ export { type GuardedMethods, guardedMethods } from './services/guarded-methods.
 export { MemberChannel } from './services/member-channel.ts';
 export { ReadCache } from './services/read-cache.ts';
 export { memberServices } from './services/services.ts';
-export { exportSteps } from './snapshots/backup-stream-rows.ts';
+export { exportSteps, fleetIdKey } from './snapshots/backup-stream-rows.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';
 export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';
 export { nextStoreName, storeName } from './snapshots/snapshotter.ts';

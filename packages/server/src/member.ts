@@ -45,6 +45,7 @@ import { MembershipChanges } from './membership/membership-changes.ts';
 import { PeerAdmission } from './membership/peer-admission.ts';
 import { publish } from './membership/publish.ts';
 import { promoteWhenCaughtUp, type SelfPromotion } from './membership/self-promotion.ts';
+import { unappliedChangesOf } from './membership/unapplied-changes.ts';
 import type { PeerIdentity } from './peers/peer-transport.ts';
 import { activeAlarm, usageLagMs } from './problems/active-alarm.ts';
 import { HealthMonitor } from './problems/health-monitor.ts';
@@ -213,6 +214,8 @@ export class Member implements MemberServices {
       logger,
       names: settingNamesOf(runtime),
       members: () => live.current?.members,
+      appliedIndex: () => live.appliedIndex,
+      unapplied: unappliedChangesOf(data.entries, data.appliedIndex, data.hardState.commit),
       makeDurable: () => live.state.commits.commitDurably(),
       rejectionsChanged: () => {
         if (live.isServing && !live.stopping) this.#connectPeers();
@@ -256,7 +259,8 @@ export class Member implements MemberServices {
     consensus.node.changes.setGate(this.#changes);
     const usableUrls = (listed: readonly string[]): string[] => this.#automation!.usableUrls(listed);
     this.cluster = new ClusterServer({ ...layers, usableUrls }, this.#changes);
-    this.maintenance = new MaintenanceServer(layers, quota);
+    const fleetId = (): bigint | undefined => (this.#automation?.runsInFleet ? identity.clusterId : undefined);
+    this.maintenance = new MaintenanceServer({ ...layers, fleetId }, quota);
     const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });
     const header = (): ResponseHeader => headers.header(live.state.store.currentRevision);

@@ -5,7 +5,7 @@
  */
 
 import { realpath, stat } from 'node:fs/promises';
-import type { DiskFile, MemberId } from '@quorate/base';
+import type { ClusterId, DiskFile, MemberId } from '@quorate/base';
 import type { Header } from '@quorate/proto';
 import { NodeDisk, reasonOf } from '@quorate/runtime';
 import { type Checksum, SnapshotDecoder } from '@quorate/server';
@@ -32,6 +32,8 @@ export interface BackupRead {
   readonly term: number;
   /** The members of the cluster that was backed up. Empty for the format `stream`. */
   readonly memberIds: readonly MemberId[];
+  /** Its cluster ID, if it ran as a fleet. */
+  readonly fleetId?: ClusterId | undefined;
   /** File size without the SHA-256 trailer. */
   readonly sizeBytes: number;
 }
@@ -64,14 +66,16 @@ export async function readBackup(file: DiskFile, sink: RowSink, options: ReadBac
   // Hash concurrently, since writing the rows often waits for the disk.
   const verified = options.skipHashCheck ? undefined : verifyTrailer(file);
   verified?.catch(() => {});
-  const { index, term, members } = await readEtcdFile(file, sink, options.checksum).catch(async (error: unknown) => {
-    // A hash mismatch explains the failure better than the parse error that it caused.
-    await verified;
-    throw error;
-  });
+  const { index, term, members, fleetId } = await readEtcdFile(file, sink, options.checksum).catch(
+    async (error: unknown) => {
+      // A hash mismatch explains the failure better than the parse error that it caused.
+      await verified;
+      throw error;
+    },
+  );
   await verified;
   if (index === 0) throw new BackupError(`${file.path} has no consistent index`);
-  return { format, index, term, memberIds: members.map(({ id }) => id), sizeBytes };
+  return { format, index, term, memberIds: members.map(({ id }) => id), fleetId, sizeBytes };
 }
 
 /** Rejects with BackupError if the SHA-256 at the end of the file does not match. */

@@ -5,10 +5,10 @@
 
 import { clusterVersionKey, consistentIndexRow, createdByKey, neededVersionKey, withNeeded } from '@quorate/apply';
 import { type Bucket, buckets, type Row } from '@quorate/backend';
-import { CorruptionError, type Key, type MemberId } from '@quorate/base';
+import { type ClusterId, CorruptionError, type Key, type MemberId } from '@quorate/base';
 import { compactionMarks, parseRowKey, sealRecord } from '@quorate/mvcc';
 import { longLivedSlab } from '@quorate/proto';
-import { type Checksum, type SnapshotRow, storageVersion } from '@quorate/server';
+import { type Checksum, fleetIdKey, type SnapshotRow, storageVersion } from '@quorate/server';
 
 /** Buckets whose rows have the same encoding in etcd and kvd. */
 const equalBuckets: ReadonlyMap<Key, Bucket> = new Map(
@@ -32,6 +32,8 @@ export interface EtcdMetadata {
   readonly term: number;
   /** May include members that were removed from the raft configuration. */
   readonly members: readonly EtcdMember[];
+  /** The cluster ID, if a fleet made the backup. */
+  readonly fleetId?: ClusterId | undefined;
 }
 
 /**
@@ -40,6 +42,7 @@ export interface EtcdMetadata {
  */
 export class EtcdRowConverter implements EtcdMetadata {
   readonly members: EtcdMember[] = [];
+  fleetId: ClusterId | undefined;
   readonly #checksum: Checksum;
   readonly #slab = longLivedSlab();
   #neededVersion: string | undefined;
@@ -71,6 +74,8 @@ export class EtcdRowConverter implements EtcdMetadata {
     if (name === buckets.cluster.name && key === createdByKey)
       return { bucket: buckets.meta, key, value: Buffer.from(value) };
     if (name === buckets.cluster.name && key === neededVersionKey) this.#neededVersion = value.toString();
+    if (name === buckets.cluster.name && key === fleetIdKey && value.length === 8)
+      this.fleetId = value.readBigUInt64BE();
     return undefined;
   }
 

@@ -4,7 +4,14 @@ import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { compactionMarks, decodeMark, encodeMark } from '@quorate/mvcc';
 import { ConfState, MemberRecord } from '@quorate/proto';
-import { computeClusterId, computeMemberId, epochMarker, epochOf, pendingEpochEntry } from '@quorate/server';
+import {
+  computeClusterId,
+  computeMemberId,
+  epochMarker,
+  epochOf,
+  pendingEpochEntry,
+  predecessorMarker,
+} from '@quorate/server';
 import { backupOf, fileOf, storedRow, streamBackupOf } from '@quorate/server/testing';
 import { crc32c, verifyWal } from '@quorate/wal';
 import { describe, expect, test } from 'vitest';
@@ -108,6 +115,12 @@ describe('restored directory', { timeout: 60_000 }, () => {
     expect(new Set(removedIds)).toEqual(new Set([77n, epochMarker(epochOf(removedIds))]));
     const { entries } = await verifyWal({ disk, directory: 'wal', logger: silentLogger });
     expect([pendingEpochEntry(entries)?.index, entries.length]).toEqual([4, 2]);
+  });
+
+  test('of a single member records the fleet that made the backup', async () => {
+    const fleetId = 2n ** 63n + 9n;
+    const { store } = await restore(await backupOf(await oldStore(), fleetId), { members: members.slice(1) });
+    expect(MembershipStore.open(store).removedIds()).toContain(predecessorMarker(fleetId, 77n));
   });
 
   test('keeps the minimum kvd version of the old cluster', async () => {

@@ -41,6 +41,7 @@ import {
   epochEntry,
   epochMarker,
   nextEpoch,
+  predecessorMarker,
   type SnapshotRow,
   storageVersion,
   storeName,
@@ -101,6 +102,8 @@ export interface RestoredBackup extends Restored {
   readonly source: { readonly format: FileFormat; readonly revision: number };
 }
 
+type Predecessor = Pick<BackupRead, 'memberIds' | 'fleetId'>;
+
 /** Buckets that describe the old cluster, and are not restored. */
 const dropped: ReadonlySet<Bucket> = new Set([buckets.members, buckets.membersRemoved, buckets.alarm]);
 
@@ -111,11 +114,11 @@ const dropped: ReadonlySet<Bucket> = new Set([buckets.members, buckets.membersRe
 export async function restoreBackup(options: RestoreOptions): Promise<RestoredBackup> {
   const store = await options.backends.open(storeName);
   try {
-    const { memberIds, ...source } = await fillStore(store, options);
+    const { memberIds, fleetId, ...source } = await fillStore(store, options);
     const revision = source.revision + options.bumpRevision;
     if (!Number.isSafeInteger(revision)) throw new BackupError('--bump-revision exceeds the maximum revision');
     if (options.bumpRevision !== 0) bumpRevision(store, revision);
-    return { ...(await bootstrapMember(store, options, [], memberIds)), revision, source };
+    return { ...(await bootstrapMember(store, options, [], { memberIds, fleetId })), revision, source };
   } finally {
     await store.close();
   }
@@ -123,22 +126,24 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoredBa
 
 /**
  * Turns `store` into the state of a member of a new cluster, and creates its WAL. `origin` is mixed
- * into the cluster ID. `formerIds` are the members of the cluster that a single member supersedes.
+ * into the cluster ID. `predecessor` is the cluster that a single member supersedes.
  */
 export async function bootstrapMember(
   store: Backend,
   options: NewMemberOptions,
   origin: readonly bigint[] = [],
-  formerIds: readonly MemberId[] = [],
+  predecessor: Predecessor = { memberIds: [] },
 ): Promise<Omit<Restored, 'revision'>> {
   const ids = new Map(
     options.members.map(({ name, peerUrls }) => [name, computeMemberId(peerUrls, options.clusterToken)]),
   );
   const clusterId = computeClusterId([...ids.values(), ...origin]);
   const memberId = ids.get(options.name)!;
-  const superseded = ids.size === 1 ? formerIds.filter((id) => id !== memberId) : [];
+  const { memberIds, fleetId } = predecessor;
+  const superseded = ids.size === 1 ? memberIds.filter((id) => id !== memberId) : [];
+  const markers = fleetId === undefined ? [] : superseded.map((id) => predecessorMarker(fleetId, id));
   const epoch = superseded.length === 0 ? undefined : nextEpoch(unknownEpoch, options.clock.wallMs());
-  if (epoch !== undefined) markRemoved(store, [...superseded, epochMarker(epoch)]);
+  if (epoch !== undefined) markRemoved(store, [...superseded, ...markers, epochMarker(epoch)]);
   const index = addInitialMembers(store, options.members, ids);
   await store.commit().durable;
   await beginLog(options, { clusterId, memberId }, index, epoch);
@@ -146,10 +151,7 @@ export async function bootstrapMember(
 }
 
 /** Copies the rows that are kept. */
-async function fillStore(
-  store: Backend,
-  options: RestoreOptions,
-): Promise<RestoredBackup['source'] & Pick<BackupRead, 'memberIds'>> {
+async function fillStore(store: Backend, options: RestoreOptions): Promise<RestoredBackup['source'] & Predecessor> {
   const { file, checksum, skipHashCheck } = options;
   const seen = new RevisionTracker();
   const onRows = (rows: readonly SnapshotRow[]): void => {
@@ -166,7 +168,7 @@ async function fillStore(
   if (index !== declared.index || term !== declared.term || index === 0) {
     throw new BackupError(`snapshot contradicts its own consistent index: expected ${declared.index}, found ${index}`);
   }
-  return { format: declared.format, revision: seen.value, memberIds: declared.memberIds };
+  return { format: declared.format, revision: seen.value, memberIds: declared.memberIds, fleetId: declared.fleetId };
 }
 
 function markRemoved(store: Backend, ids: readonly MemberId[]): void {

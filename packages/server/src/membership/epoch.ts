@@ -2,9 +2,10 @@
  * The epoch of a cluster, which each forced recovery or restore raises (docs/internals/recovery.md).
  * It is stored as the ID of a removed member, because every version replicates those.
  */
-import type { MemberId } from '@quorate/base';
+import type { ClusterId, MemberId } from '@quorate/base';
 import { ConfChange, ConfChangeType, type Entry, EntryType } from '@quorate/proto';
 import { endsPendingRecovery } from '../state/pending-recovery.ts';
+import { computeClusterId } from './member-ids.ts';
 
 /** Reported by a member that is still catching up, and by 0.11.0 and earlier. */
 export const unknownEpoch = 0;
@@ -15,6 +16,7 @@ export const firstEpoch = 1;
 const tagBits = 24n;
 const startedTag = 0x726563n;
 const servedTag = 0x737276n;
+const predecessorTag = 0x707265n;
 /** At this resolution, the remaining 40 bits last until the year 2318. */
 const resolutionMs = 10;
 
@@ -40,6 +42,11 @@ export function epochMarker(epoch: number): MemberId {
 /** Returns the member ID whose removal records that `epoch` has served. */
 export function servedMarker(epoch: number): MemberId {
   return (BigInt(epoch) << tagBits) | servedTag;
+}
+
+/** Returns the member ID whose removal records that a restore was made from a backup of this cluster, with this member. */
+export function predecessorMarker(clusterId: ClusterId, memberId: MemberId): MemberId {
+  return ((computeClusterId([clusterId, memberId]) >> tagBits) << tagBits) | predecessorTag;
 }
 
 /** Returns the entry that removes the marker of `epoch`. It has no effect if that was removed before. */

@@ -4,13 +4,16 @@ import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { kvdSettingNames } from '../common/setting-names.ts';
 import { PeerRejection } from '../peers/peer-transport.ts';
+import { epochMarker } from './epoch.ts';
 import { PeerAdmission } from './peer-admission.ts';
+import type { UnappliedChanges } from './unapplied-changes.ts';
 
 /** Incarnations of the other members. */
 const program = '0.1.1';
 
 /** Sets up member 1 and its view of the membership. */
-function setUp() {
+function setUp(unapplied: UnappliedChanges = { lastIndex: 0, addedIds: [], removedIds: [] }) {
+  const applied = { index: 0 };
   const clock = new ManualClock();
   const removed = new Set<MemberId>();
   const incarnations = new Map<MemberId, bigint>();
@@ -31,6 +34,8 @@ function setUp() {
     logger: silentLogger,
     names: kvdSettingNames,
     members: () => members,
+    appliedIndex: () => applied.index,
+    unapplied,
     makeDurable: () => new Promise<void>((resolve) => durable.push(resolve)),
     rejectionsChanged: () => rejectionChanges++,
     onRejected: (error) => rejectedWith.push(error.message),
@@ -40,7 +45,16 @@ function setUp() {
     await Promise.resolve();
     await Promise.resolve();
   };
-  return { clock, removed, incarnations, rejectedWith, admission, settle, rejectionChanges: () => rejectionChanges };
+  return {
+    applied,
+    clock,
+    removed,
+    incarnations,
+    rejectedWith,
+    admission,
+    settle,
+    rejectionChanges: () => rejectionChanges,
+  };
 }
 
 test('ignores a removed member immediately, but notifies it only once the removal is durable', async () => {
@@ -105,4 +119,15 @@ test('rejects a member below the minimum version and names the version to instal
   for (const old of [{}, { program: '' }, { program: '0.1.0' }]) {
     expect(admission.rejectionOf({ from: 2n, incarnation: 5n, ...old })).toBe('needs kvd 0.1.1 or later');
   }
+});
+
+test('a survivor that replays its log has the epoch of its recovery, and ignores the members that it removed', () => {
+  const removedIds = [2n, epochMarker(50)];
+  const { applied, admission, rejectedWith } = setUp({ lastIndex: 9, addedIds: [], removedIds });
+  admission.membersChanged();
+  admission.rejectedBy(2n, PeerRejection.removed);
+  expect([admission.epoch, admission.isReplaying, admission.isRemoved(2n), rejectedWith]).toEqual([50, true, true, []]);
+  expect(admission.rejectionOf({ from: 6n, incarnation: 0n, program, epoch: 1 })).toBe(PeerRejection.removed);
+  applied.index = 9;
+  expect(admission.isReplaying).toBe(false);
 });

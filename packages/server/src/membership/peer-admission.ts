@@ -15,6 +15,7 @@ import type { SettingNames } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import { PeerRejection, type PeerSender } from '../peers/peer-transport.ts';
 import { epochOf, isEarlierEpoch, unknownEpoch } from './epoch.ts';
+import type { UnappliedChanges } from './unapplied-changes.ts';
 
 export interface PeerAdmissionOptions {
   readonly memberId: MemberId;
@@ -25,6 +26,9 @@ export interface PeerAdmissionOptions {
   readonly names: SettingNames;
   /** Returns the locally applied membership, or undefined while a snapshot is being installed. */
   readonly members: () => MembershipStore | undefined;
+  readonly appliedIndex: () => number;
+  /** The changes that were committed but not applied at startup. */
+  readonly unapplied: UnappliedChanges;
   /** Resolves once everything applied so far is durable. */
   readonly makeDurable: () => Promise<unknown>;
   /** Called when the set of rejected members changes, so that their streams can be closed. */
@@ -56,9 +60,14 @@ export class PeerAdmission {
     this.#options = options;
   }
 
-  /** The epoch of the cluster. It is known once this member has applied its own addition. */
+  /** The epoch of the cluster. It is known once this member has committed its own addition. */
   get epoch(): number {
     return this.#epoch;
+  }
+
+  /** Whether the applied membership is older than the one that this member had committed when it started. */
+  get isReplaying(): boolean {
+    return this.#options.appliedIndex() < this.#options.unapplied.lastIndex;
   }
 
   /** Returns the reason to reject a peer, or undefined to accept it. */
@@ -82,11 +91,13 @@ export class PeerAdmission {
 
   /** Whether the member was removed, in which case its messages are ignored. */
   isRemoved(id: MemberId): boolean {
-    return this.#options.members()?.wasRemoved(id) === true;
+    return this.#options.members()?.wasRemoved(id) === true || this.#isRemovedInReplay(id);
   }
 
   /** Stops this member because a peer rejected it. */
   rejectedBy(peer: MemberId, rejection: PeerRejection): void {
+    // A replay dials former members, which may belong to a cluster that this one has superseded.
+    if (this.#isRemovedInReplay(peer)) return;
     this.#options.logger.warn('a peer rejected this member', { peer: formatId(peer), reason: rejection });
     this.#reject(rejection);
   }
@@ -98,9 +109,12 @@ export class PeerAdmission {
    * reachable, and now receives the log.
    */
   membersChanged(): void {
-    const { memberId, incarnation, clock, logger } = this.#options;
+    const { memberId, incarnation, clock, logger, unapplied } = this.#options;
     const members = this.#options.members();
-    if (members?.has(memberId) === true) this.#epoch = epochOf(members.removedIds());
+    if (members !== undefined && (members.has(memberId) || unapplied.addedIds.includes(memberId))) {
+      // The survivor of a forced recovery was added before the epoch entry.
+      this.#epoch = epochOf([...members.removedIds(), ...unapplied.removedIds]);
+    }
     const rejection = this.rejectionOf({ from: memberId, incarnation });
     if (rejection === PeerRejection.otherIncarnation) {
       logger.warn('this member is registered with a different data directory', { member: formatId(memberId) });
@@ -109,7 +123,7 @@ export class PeerAdmission {
       return;
     }
     this.#persistRemovals();
-    if (this.#confirmationTimer !== undefined || !this.isRemoved(memberId)) return;
+    if (this.#confirmationTimer !== undefined || members?.wasRemoved(memberId) !== true) return;
     logger.warn('this member was removed from the cluster; waiting for a peer to confirm the removal', {
       member: formatId(memberId),
       limitMs: confirmationTimeoutMs,
@@ -119,6 +133,10 @@ export class PeerAdmission {
 
   stop(): void {
     this.#confirmationTimer?.cancel();
+  }
+
+  #isRemovedInReplay(id: MemberId): boolean {
+    return this.isReplaying && this.#options.unapplied.removedIds.includes(id);
   }
 
   #persistRemovals(): void {

@@ -49,6 +49,8 @@ export interface MaintenanceServerOptions {
   readonly proposals: Proposals;
   readonly headers: HeaderSource;
   readonly live: LiveState;
+  /** Returns the cluster ID if the member runs in a fleet. */
+  readonly fleetId: () => bigint | undefined;
 }
 
 export class MaintenanceServer {
@@ -132,6 +134,7 @@ export class MaintenanceServer {
       unfinished: this.#unfinished,
       checksum,
       storageVersion: commonVersion,
+      fleetId: options.fleetId(),
       backend: () => options.live.state.backend,
       pause: options.live.slices.turn,
       onFatal: options.runtime.onFatal,

@@ -99,16 +99,17 @@ export class PeerEvents implements PeerHandler {
   }
 
   info(): PeerInfo {
-    const { consensus, live, automation } = this.#options;
+    const { consensus, live, automation, admission } = this.#options;
     const known = live.isServing ? live.state.members : undefined;
     // Old voters yield to a higher epoch, and to their own removal.
-    const shown = live.isRecoveryPending ? undefined : known;
+    const shown = live.isRecoveryPending || admission.isReplaying ? undefined : known;
     return {
       members: shown?.records().map((one) => ({ ...one, peerUrls: automation.usableUrls(one.peerUrls) })) ?? [],
       advertisedUrls: this.#advertisedUrls(),
       runsInFleet: automation.runsInFleet,
       leader: consensus.leadership.leader,
-      appliedIndex: live.appliedIndex,
+      // With an index, an empty list would show that the caller was removed.
+      appliedIndex: admission.isReplaying ? 0 : live.appliedIndex,
       neededVersion: known?.neededVersion ?? firstVersion,
       epoch: this.epoch(),
       removedIds: shown?.removedIds() ?? [],

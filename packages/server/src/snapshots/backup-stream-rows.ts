@@ -7,7 +7,7 @@
  * | `key` | no checksum before the record |
  * | `lease`, `alarm`, `auth`, `authUsers`, `authRoles`, `members_removed` | none |
  * | `meta` | separate rows for index and term, the configuration as JSON, the storage version |
- * | `cluster` | only `neededVersion` or `createdBy`, see {@link clusterRows} |
+ * | `cluster` | only `neededVersion` or `createdBy`, and `fleetId`, see {@link clusterRows} |
  * | `members` | JSON |
  * | `sessions` | omitted, so a restored cluster rejects all earlier request IDs |
  *
@@ -15,7 +15,7 @@
  */
 import { createdByKey, exactlyOnceWrites, neededVersionKey, readConsistentIndex } from '@quorate/apply';
 import { type BackendView, type Bucket, buckets, type Row } from '@quorate/backend';
-import type { Clock, Key } from '@quorate/base';
+import type { Clock, ClusterId, Key } from '@quorate/base';
 import { compactionMarks, recordBytesOf, recordOf } from '@quorate/mvcc';
 import { type ConfState, MemberRecord } from '@quorate/proto';
 import { sizeSteps, viewSteps } from './view-steps.ts';
@@ -31,7 +31,11 @@ export interface ExportOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   /** The storage schema version, in etcd's numbering. */
   readonly storageVersion: string;
+  /** The cluster ID, if the member runs in a fleet. A restore needs it to supersede that fleet. */
+  readonly fleetId?: ClusterId | undefined;
 }
+
+export const fleetIdKey = 'fleetId';
 
 /** Like {@link RowTarget}, but receives value sizes instead of values. */
 export interface SizeTarget {
@@ -115,13 +119,16 @@ function metaRows(view: BackendView, { storageVersion }: ExportOptions): Row[] {
 }
 
 /**
- * Exports only the minimum kvd version, which etcd ignores. The cluster version is omitted: it is
+ * Exports only the minimum kvd version and the ID of a fleet, which etcd ignores. The cluster version is omitted: it is
  * recomputed after a restore, and an older etcd would refuse to start with it.
  */
-function clusterRows(view: BackendView): Row[] {
-  const rows = view.range(buckets.cluster, { from: '' }).filter(({ key }) => key === neededVersionKey);
-  // A backup has no sessions, so older releases can restore it.
-  return rows.map((row) => (row.value.toString() === exactlyOnceWrites.since ? { ...row, key: createdByKey } : row));
+function clusterRows(view: BackendView, { fleetId }: ExportOptions): Row[] {
+  const rows = view
+    .range(buckets.cluster, { from: '' })
+    .filter(({ key }) => key === neededVersionKey)
+    // A backup has no sessions, so older releases can restore it.
+    .map((row) => (row.value.toString() === exactlyOnceWrites.since ? { ...row, key: createdByKey } : row));
+  return fleetId === undefined ? rows : inOrder([...rows, { key: fleetIdKey, value: uint64(fleetId) }]);
 }
 
 function memberRows(view: BackendView): Row[] {
@@ -156,7 +163,7 @@ function inOrder(rows: Row[]): Row[] {
   return rows.sort((a, b) => (a.key < b.key ? -1 : 1));
 }
 
-function uint64(value: number): Buffer {
+function uint64(value: number | bigint): Buffer {
   const bytes = Buffer.alloc(8);
   bytes.writeBigUInt64BE(BigInt(value));
   return bytes;

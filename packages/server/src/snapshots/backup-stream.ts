@@ -10,7 +10,7 @@ import { KvError, SnapshotResponse, Status } from '@quorate/proto';
 import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { type BoltLayout, PagePacker, SnapshotWriter } from '@quorate/snapshot';
 import { isStoreCorruption } from '../common/corruption-marker.ts';
-import { exportSizes, exportSteps } from './backup-stream-rows.ts';
+import { type ExportOptions, exportSizes, exportSteps } from './backup-stream-rows.ts';
 import type { Checksum } from './snapshot-codec.ts';
 import type { UnfinishedBackups } from './unfinished-backups.ts';
 import { verifiedView } from './verified-view.ts';
@@ -24,7 +24,7 @@ const blobBytesMax = 32 * 1024;
 export const unreadMsMax = 60_000;
 const unreadText = `etcdserver: the client read no snapshot data for ${unreadMsMax / 1_000} s`;
 
-export interface BackupOptions {
+export interface BackupOptions extends Pick<ExportOptions, 'fleetId'> {
   readonly checksum: Checksum;
   /** The storage schema version reported in each message. */
   readonly storageVersion: string;

@@ -14,7 +14,7 @@ import { encodeSnapshot } from '../snapshots/snapshot-codec.ts';
 import { UnfinishedBackups } from '../snapshots/unfinished-backups.ts';
 
 /** Returns a complete backup of `backend` in the current format. */
-export async function backupOf(backend: Backend): Promise<Buffer> {
+export async function backupOf(backend: Backend, fleetId?: ClusterId): Promise<Buffer> {
   const blobs: Buffer[] = [];
   const call = { path: '', cancelled: false, onCancel: () => {} } as unknown as ServerCall;
   const stream = {
@@ -32,6 +32,7 @@ export async function backupOf(backend: Backend): Promise<Buffer> {
     unfinished: new UnfinishedBackups({ clock, logger: silentLogger }),
     checksum: crc32c,
     storageVersion: '3.6.0',
+    fleetId,
     backend: () => backend,
     pause,
     onFatal: (error: unknown): never => {
