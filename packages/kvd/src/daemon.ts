@@ -9,6 +9,7 @@
  *
  * Shutdown reverses it: drain calls, transfer leadership, close the member, unlock the directories.
  */
+import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs';
 import { join, resolve as resolvePath } from 'node:path';
 import { type Clock, type CrashPoints, type Logger, Problems } from '@quorate/base';
 import { standalonePeerUrl, startMember } from '@quorate/formation';
@@ -28,6 +29,8 @@ import { type HostUrl, MemberServer } from '@quorate/runtime/serving';
 import {
   corruptionMarkerName,
   etcdVersion,
+  fingerprintedBytes,
+  fingerprintLine,
   GrpcPeerTransport,
   isStoreCorruption,
   type Member,
@@ -35,6 +38,7 @@ import {
   type Runtime,
   recoveryGuide,
   type StartError,
+  storeName,
   walDirectory,
 } from '@quorate/server';
 import { AuditFile } from './audit-file.ts';
@@ -79,6 +83,7 @@ export class Daemon {
   #audit: AuditFile | undefined;
   /** The part of startup that ends with a running member. */
   #booting: Promise<Booted> | undefined;
+  #hasBooted = false;
 
   constructor(config: DaemonConfig, options: DaemonOptions) {
     this.#config = config;
@@ -119,6 +124,7 @@ export class Daemon {
     this.#booting = this.#boot();
     try {
       const { server, member } = await this.#booting;
+      this.#hasBooted = true;
       if (this.#isStopping) return;
       await server.serve(member, this.#published(member));
       if (this.#isStopping) return;
@@ -147,7 +153,7 @@ export class Daemon {
     writeCorruptionMarker(
       dataDir.pinned,
       corruptionMarkerName,
-      `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`,
+      `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n${this.#hasBooted ? '' : fingerprintOf(dataDir)}`,
     );
   }
 
@@ -313,4 +319,23 @@ function findPeersOf(config: DaemonConfig, resolveSrv: ResolveSrv): Runtime['fin
   if (join.length > 0) return peerFinder(join, listenPeerUrls[0]?.scheme ?? 'http');
   const urls = member.initialCluster.flatMap(({ peerUrls }) => peerUrls);
   return () => Promise.resolve(urls);
+}
+
+/** Returns the line that ties a corruption marker to the current store, or nothing if the store is unreadable. */
+function fingerprintOf({ pinned }: DataDir): string {
+  try {
+    return pinned.useSync((root) => {
+      const path = join(root, storeName);
+      if (!existsSync(path)) return fingerprintLine(0, Buffer.alloc(0));
+      const file = openSync(path, 'r');
+      try {
+        const head = Buffer.alloc(fingerprintedBytes);
+        return fingerprintLine(fstatSync(file).size, head.subarray(0, readSync(file, head)));
+      } finally {
+        closeSync(file);
+      }
+    });
+  } catch {
+    return '';
+  }
 }

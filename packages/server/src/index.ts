@@ -2,6 +2,8 @@ export { areForked, type Containment, historyContains, positionAt } from '@quora
 export { type Credentials, OwnMetadata } from './auth/access.ts';
 export {
   corruptionMarkerName,
+  fingerprintedBytes,
+  fingerprintLine,
   hasCorruptionMarker,
   isStoreCorruption,
   removeCorruptionMarker,

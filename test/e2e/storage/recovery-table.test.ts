@@ -1,5 +1,7 @@
 /** Runs each cell of the manual's recovery table with the commands that the manual gives for it. */
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
 import { NodeDisk } from '@quorate/runtime';
@@ -148,6 +150,72 @@ test.concurrent.for([
   const rebuildFailure = await host.start(['--rebuild-store=yes']);
   context.expect(rebuildFailure === undefined).toBe(loss === 'nothing');
 });
+
+test.concurrent(
+  'a corruption marker applies only to the store that it was written for',
+  async (context) => {
+    const cluster = await KvdCluster.create(1, ['--snapshot-count', '10', '--snapshot-catchup-entries', '1']);
+    context.onTestFinished(() => cluster.close());
+    const member = cluster.members[0]!;
+    const { directory } = member.options;
+    const [host, path] = [kvdHost(member), join(directory, 'db')];
+    await host.start([]);
+    await waitFor('a compacted WAL', limitMs, async () => {
+      await withClient(member.endpoint, (client) => client.put('needle', needle));
+      return (await isCompacted(directory)) || undefined;
+    });
+    await host.stop();
+    const intact = readFileSync(path);
+
+    // The store is missing, then partly copied, then complete.
+    rmSync(path);
+    context.expect(await host.start([])).toContain('older than the first entry');
+    writeFileSync(path, intact.subarray(0, 8_192));
+    context.expect(await host.start([])).not.toContain('marked as corrupt');
+    context.expect(await host.start([])).toContain('marked as corrupt');
+    writeFileSync(path, intact);
+    context.expect(await host.start([])).toBeUndefined();
+    await host.stop();
+
+    // The marker of a running member outlasts a startup without its store, but not the creation of a new one.
+    writeFileSync(join(directory, 'store-damaged'), 'a row does not match its checksum\n');
+    renameSync(path, `${path}.aside`);
+    await host.start([]);
+    renameSync(`${path}.aside`, path);
+    context.expect(await host.start([])).toContain('marked as corrupt');
+    for (const name of ['db', 'wal']) rmSync(join(directory, name), { recursive: true });
+    context.expect(await host.start([])).toBeUndefined();
+    context.expect(existsSync(join(directory, 'store-damaged'))).toBe(false);
+  },
+  limitMs,
+);
+
+test.concurrent(
+  'a member whose only peer is a learner is not standalone',
+  async (context) => {
+    const cluster = await KvdCluster.create(1, []);
+    context.onTestFinished(() => cluster.close());
+    const member = cluster.members[0]!;
+    const host = kvdHost(member);
+    await host.start([]);
+    const learner = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
+    context.onTestFinished(() => void learner.close());
+    await once(learner, 'listening');
+    await runKvctl([
+      '--endpoints',
+      member.endpoint,
+      'member',
+      'add',
+      'm2',
+      '--learner',
+      `--peer-urls=http://127.0.0.1:${(learner.address() as AddressInfo).port}`,
+    ]);
+    await host.stop();
+    rmSync(join(member.options.directory, 'wal'), { recursive: true });
+    context.expect(await host.start([])).toContain('Replace the member');
+  },
+  limitMs,
+);
 
 /** Runs the commands in the procedure's section, and returns the flags that it adds to the next startup. */
 async function follow(procedure: string, directory: string): Promise<string[]> {

@@ -27,14 +27,15 @@ import {
 } from '@quorate/base';
 import { IndexRestore } from '@quorate/mvcc';
 import { ConfState, Header, type Message, SnapshotMetadata } from '@quorate/proto';
+import { storeName } from '../common/corruption-marker.ts';
 import type { SnapshotChunks } from '../peers/peer-transport.ts';
 import { BulkCommits } from './bulk-commits.ts';
 import { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshot-codec.ts';
 import { backendSnapshotDuration, SnapshotMetrics } from './snapshot-metrics.ts';
 import { verifiedView } from './verified-view.ts';
 
-/** File names of the live store and of the store being received. */
-export const storeName = 'db';
+export { storeName };
+/** File name of the store being received. */
 export const nextStoreName = 'db.next';
 
 /**
@@ -95,9 +96,13 @@ export class Snapshotter {
 
   /**
    * Opens a view of `backend`, and returns the encoded snapshot and its message. The snapshot's
-   * index is at least the one that Raft requested. The view is always closed when the stream ends.
+   * index is at least the one that Raft requested. The view is closed when the stream ends, and by
+   * `close`, which covers a stream that is never read.
    */
-  async prepare(message: Message, backend: Backend): Promise<{ message: Message; chunks: SnapshotChunks }> {
+  async prepare(
+    message: Message,
+    backend: Backend,
+  ): Promise<{ message: Message; chunks: SnapshotChunks; close(): void }> {
     const { clock, clusterId, crash } = this.#options;
     const startedMs = clock.nowMs();
     crash.hit('snapshotBeforeCreate');
@@ -121,7 +126,11 @@ export class Snapshotter {
       view.close();
       this.#duration.observe((clock.nowMs() - startedMs) / 1_000);
     };
-    return { message: complete, chunks: closing(encodeSnapshot(view, header, this.#options), close) };
+    return {
+      message: complete,
+      chunks: closing(encodeSnapshot(view, header, this.#options), close),
+      close: () => view.close(),
+    };
   }
 
   /**

@@ -27,7 +27,12 @@ import {
   MemberRecord,
 } from '@quorate/proto';
 import { Wal, type WalOptions, type WalRecovery } from '@quorate/wal';
-import { corruptionMarkerName, hasCorruptionMarker, removeCorruptionMarker } from '../common/corruption-marker.ts';
+import {
+  corruptionMarkerName,
+  hasCorruptionMarker,
+  removeCorruptionMarker,
+  settleCorruptionMarker,
+} from '../common/corruption-marker.ts';
 import { StaleDataError } from '../common/data-faults.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
 import type { RecoveredLog } from '../consensus/consensus.ts';
@@ -146,6 +151,7 @@ export async function createData(
 ): Promise<MemberData> {
   const { walOptions, walFailure } = walOptionsOf(config, runtime);
   const { memberId, clusterId } = identity;
+  if (!(await runtime.backends.exists(storeName))) await forgetFormerStore(runtime);
   runtime.crash.hit('bootstrapBeforeWal');
   const wal = await Wal.create(walOptions, identity);
   // A joining member starts empty and receives the log or a snapshot from the leader.
@@ -237,8 +243,9 @@ function initialLog(
  * because the marker may only mean that an older version could not read it.
  */
 async function mustRebuild({ rebuildStore: when }: MemberConfig, { backends, disk }: Runtime): Promise<boolean> {
+  const isMarked = await settleCorruptionMarker(disk);
   if (when === 'yes') return true;
-  if (!(await hasCorruptionMarker(disk))) return false;
+  if (!isMarked) return false;
   if (await disk.exists(storeName)) {
     const file = await disk.open(storeName, { write: false });
     await assertKnownFileFormat(file).finally(() => file.close());
@@ -246,9 +253,13 @@ async function mustRebuild({ rebuildStore: when }: MemberConfig, { backends, dis
   if (when === 'damaged') return true;
   if (await backends.exists(storeName))
     throw new CorruptionError('backend', 'the store is marked as corrupt', { note: corruptionMarkerName });
-  // The marker was about a store that has been moved aside.
-  await removeCorruptionMarker(disk);
+  // The marker stays until a store is created, because the corrupt one may be put back.
   return false;
+}
+
+/** Removes the marker of a store that was moved aside, before a new store takes its place. */
+async function forgetFormerStore({ disk }: Runtime): Promise<void> {
+  if (await hasCorruptionMarker(disk)) await removeCorruptionMarker(disk);
 }
 
 /** Adds the discovered peer URLs as sources for the rebuild. */
@@ -349,6 +360,7 @@ async function restartOn(
     await wal.close();
     throw misfit;
   }
+  if (store === undefined) await forgetFormerStore(runtime);
   if (isReplaced) {
     runtime.logger.info('finishing the installation of a received snapshot', { index: received });
     await store?.close();

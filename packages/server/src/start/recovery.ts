@@ -30,7 +30,7 @@ export interface Diagnosis {
   readonly wal: 'complete' | 'compacted' | 'corrupt or missing';
   /** Whether the store has shown that the WAL has not lost its end. */
   readonly isWalVerified: boolean;
-  /** Undefined if neither file says. The member's settings may be outdated. */
+  /** Whether the cluster has one member, counting learners. Undefined if neither file says, since settings may be outdated. */
   readonly isStandalone: boolean | undefined;
 }
 
@@ -74,9 +74,9 @@ export async function diagnose(error: Error, runtime: Runtime): Promise<Diagnosi
   const bad = 'corrupt or missing';
   const unknown = { store: bad, wal: bad, isWalVerified: false, isStandalone: undefined } as const;
   if (!isStoreCorruption(error)) {
-    const voterCount = await verifyStore(runtime).catch(ignoreCorruption);
-    if (voterCount === undefined) return unknown;
-    return { ...unknown, store: 'intact', isStandalone: voterCount === 0 ? undefined : voterCount === 1 };
+    const memberCount = await verifyStore(runtime).catch(ignoreCorruption);
+    if (memberCount === undefined) return unknown;
+    return { ...unknown, store: 'intact', isStandalone: memberCount === 0 ? undefined : memberCount === 1 };
   }
   const storedIndex = await storedIndexOf(runtime);
   const bounds = { committedAtLeast: storedIndex ?? 0 };
@@ -88,7 +88,7 @@ export async function diagnose(error: Error, runtime: Runtime): Promise<Diagnosi
   return { store: bad, wal, isWalVerified, isStandalone: isOnlyMember(log) && (isWalVerified || undefined) };
 }
 
-/** Verifies every row. Resolves with the number of voters, or undefined if the store is missing or marked as corrupt. */
+/** Verifies every row. Resolves with the number of members, or undefined if the store is missing or marked as corrupt. */
 async function verifyStore({ backends, checksum, clock, disk }: Runtime): Promise<number | undefined> {
   if (!(await backends.exists(storeName)) || (await hasCorruptionMarker(disk))) return undefined;
   const store = await backends.open(storeName);
@@ -96,9 +96,11 @@ async function verifyStore({ backends, checksum, clock, disk }: Runtime): Promis
     for (let from = ''; ; await nextTurn(clock)) {
       const rows = store.range(buckets.key, { from, limit: rowsPerTurn });
       for (const row of rows) verifyChecksum(row, checksum);
-      if (rows.length < rowsPerTurn) return readConsistentIndex(store).confState.voters.length;
+      if (rows.length < rowsPerTurn) break;
       from = `${rows.at(-1)!.key}\0`;
     }
+    const { voters, learners } = readConsistentIndex(store).confState;
+    return voters.length + learners.length;
   } finally {
     await store.close();
   }
