@@ -226,7 +226,8 @@ export interface Backend {
   pinRows(): PinnedRows | undefined;
   /**
    * Commits staged changes and opens a view of the result. Rejects with TooManyViewsError at the
-   * limit, which is higher for the member itself than for `client`, the default.
+   * limit, which is higher for the member itself than for `client`, the default. If later commits
+   * would fill the disk because of the view, it is closed, and its reads throw ViewCanceledError.
    */
   openView(user?: ViewUser): Promise<BackendView>;
   /**

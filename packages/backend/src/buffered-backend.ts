@@ -24,7 +24,7 @@ import type { Bucket } from './buckets.ts';
 import { type Copies, Defragmenter } from './defragmenter.ts';
 import type { Engine } from './engine.ts';
 import { type RowCursor, takeRows, visitRows } from './row-cursor.ts';
-import { checkViewLimit, type ViewUser } from './view-limit.ts';
+import { checkViewLimit, endangersDisk, ViewCanceledError, type ViewCost, type ViewUser } from './view-limit.ts';
 import { type ChangeSet, WriteBuffer } from './write-buffer.ts';
 
 /**
@@ -43,6 +43,8 @@ export interface BufferedBackendOptions {
   readonly commitSeconds: Histogram;
   /** The source of {@link Backend.poolWaitMs}. In-memory engines omit it. */
   readonly pool?: { readonly waitedMs: number };
+  /** Returns the free space on the store's disk. In-memory engines omit it. */
+  readonly freeBytes?: () => Promise<number>;
   /** Called once the backend has closed and its name can be opened again. */
   readonly onClosed: () => void;
 }
@@ -290,8 +292,23 @@ export class BufferedBackend implements Backend {
     this.#running = false;
     this.#buffer.settle();
     this.#defragmenter.committed(changes);
+    if (this.#views.size > 0) void this.#limitViews(changes.bytes);
     commit.done.resolve();
     this.#startNext();
+  }
+
+  /** Charges a commit to the open views, and cancels those that endanger the disk. */
+  async #limitViews(writtenBytes: number): Promise<void> {
+    const { freeBytes: measure } = this.#options;
+    if (measure === undefined) return;
+    const engine = this.#engine;
+    // The file of a replaced engine no longer grows.
+    const views = [...this.#views].filter((view) => view.engine === engine);
+    for (const view of views) view.writtenBytes += writtenBytes;
+    // A file system that cannot report its free space must not fail backups.
+    const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
+    const unusedBytes = engine.sizeBytes() - engine.sizeInUseBytes();
+    for (const view of views) if (endangersDisk(view, unusedBytes, freeBytes)) view.cancel();
   }
 
   #fail(commit: PendingCommit, error: unknown): void {
@@ -406,31 +423,39 @@ class Pin implements PinnedRows {
 }
 
 /** A view that is closed automatically when its backend closes. */
-class OwnedView implements BackendView {
+class OwnedView implements BackendView, ViewCost {
   readonly engine: Engine;
+  writtenBytes = 0;
+  readonly #openedAtSizeBytes: number;
+  #isCanceled = false;
   readonly #onClose: (view: OwnedView) => void;
   #view: BackendView | undefined;
 
   constructor(view: BackendView, engine: Engine, onClose: (view: OwnedView) => void) {
     this.#view = view;
     this.engine = engine;
+    this.#openedAtSizeBytes = engine.sizeBytes();
     this.#onClose = onClose;
   }
 
+  get hasFileGrown(): boolean {
+    return this.engine.sizeBytes() > this.#openedAtSizeBytes;
+  }
+
   range(bucket: Bucket, range: RowRange): Row[] {
-    if (this.#view === undefined) throw new FatalError('the view is closed');
+    if (this.#view === undefined) throw this.#closedError();
     return isEmpty(range) ? [] : this.#view.range(bucket, range);
   }
 
   visit(bucket: Bucket, range: RowRange, visit: RowVisit): void {
-    if (this.#view === undefined) throw new FatalError('the view is closed');
+    if (this.#view === undefined) throw this.#closedError();
     if (!isEmpty(range)) this.#view.visit(bucket, range, visit);
   }
 
   sizes(): Iterator<RowSize, void> | undefined {
     const rows = this.#view?.sizes?.();
     const next = (): IteratorResult<RowSize, void> => {
-      if (this.#view === undefined) throw new FatalError('the view is closed');
+      if (this.#view === undefined) throw this.#closedError();
       return rows!.next();
     };
     return rows === undefined ? undefined : { next };
@@ -440,6 +465,16 @@ class OwnedView implements BackendView {
     this.#view?.close();
     this.#view = undefined;
     this.#onClose(this);
+  }
+
+  cancel(): void {
+    if (this.#view === undefined) return;
+    this.#isCanceled = true;
+    this.close();
+  }
+
+  #closedError(): Error {
+    return this.#isCanceled ? new ViewCanceledError() : new FatalError('the view is closed');
   }
 }
 

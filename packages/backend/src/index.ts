@@ -30,4 +30,4 @@ export { mayHavePrinted } from './lmdb/printed-errors.ts';
 export { isStoreInUse } from './lmdb/store-in-use.ts';
 export { MemoryBackendFactory, type MemoryProcessOptions } from './memory/memory-backend.ts';
 export type { CommitStep } from './memory/memory-engine.ts';
-export { clientViewsMax, TooManyViewsError, type ViewUser } from './view-limit.ts';
+export { clientViewsMax, TooManyViewsError, ViewCanceledError, type ViewUser } from './view-limit.ts';

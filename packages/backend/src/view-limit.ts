@@ -1,7 +1,7 @@
 /**
- * Limits the number of open views of a store, which snapshots and backups use. Each view takes a
- * slot in lmdb's reader table, whose exhaustion would be fatal, and keeps its pages from being
- * reused.
+ * Limits the open views of a store, which backups, snapshots and hashes use. Each view takes a slot
+ * in lmdb's reader table, and keeps the pages that later commits free from being reused. Exhausting
+ * either the table or the disk would be fatal.
  */
 
 /**
@@ -23,6 +23,40 @@ export class TooManyViewsError extends Error {
     super(`too many concurrent backups, snapshots and hash checks: ${open}`);
     this.name = 'TooManyViewsError';
   }
+}
+
+/** No view is canceled while this much space is left, which is enough for the WAL. */
+const reserveBytesMax = 3 * 1024 ** 3;
+
+/** The view was closed to keep the disk from filling up. The store is intact, and the caller can retry. */
+export class ViewCanceledError extends Error {
+  constructor() {
+    super(
+      "canceled a read of the entire store, because the writes since it began would fill the member's disk; " +
+        'read faster, retry under fewer writes, or enlarge the disk',
+    );
+    this.name = 'ViewCanceledError';
+  }
+}
+
+/** What has happened to a store since a view was opened. */
+export interface ViewCost {
+  readonly writtenBytes: number;
+  readonly hasFileGrown: boolean;
+}
+
+/**
+ * Returns whether a view endangers the disk: it holds more space than writes have left, and that
+ * is less than 3 GiB. `unusedBytes` are the free pages of the file, whether reusable or not.
+ */
+export function endangersDisk(
+  { writtenBytes, hasFileGrown }: ViewCost,
+  unusedBytes: number,
+  freeBytes: number,
+): boolean {
+  // The file grows only once no page is reusable. The estimate until then keeps retries from growing it further.
+  const heldBytes = hasFileGrown ? unusedBytes : Math.min(writtenBytes, unusedBytes);
+  return freeBytes + unusedBytes - heldBytes < Math.min(heldBytes, reserveBytesMax);
 }
 
 /** Throws TooManyViewsError if `open` views have reached the limit for `user`. */

@@ -39,6 +39,7 @@ import { PoolMonitor } from './pool-monitor.ts';
 import {
   attempt,
   fileExists,
+  freeBytesAt,
   makeDirectory,
   removeStore,
   renameStore,
@@ -211,6 +212,7 @@ class LmdbBackendFactory implements BackendFactory {
       crash,
       commitSeconds: this.#commitSeconds,
       pool: this.#pool,
+      freeBytes: () => this.#directory.use(() => (this.#options.freeBytes ?? freeBytesAt)(path)),
       onClosed: () => this.#open.delete(name),
     });
   }

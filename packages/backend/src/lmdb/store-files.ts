@@ -43,8 +43,9 @@ export async function fileExists(path: string): Promise<boolean> {
 
 /** Returns the free space on the disk that holds the file at `path`. */
 export async function freeBytesAt(path: string): Promise<number> {
-  const { bavail, bsize } = await attempt('read', path, () => statfs(dirname(path)));
-  return bavail * bsize;
+  const { bavail, blocks, bsize } = await attempt('read', path, () => statfs(dirname(path)));
+  // Some file systems report no size at all.
+  return blocks === 0 ? Number.POSITIVE_INFINITY : bavail * bsize;
 }
 
 /** Removes a store and its lock file, if they exist. */

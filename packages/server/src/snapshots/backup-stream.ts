@@ -2,9 +2,9 @@
  * Implements Maintenance.Snapshot (`snapshot save`). The backup is a bbolt file followed by its
  * SHA-256, so etcd and its tools can use it. The rows are read twice, first only for their sizes,
  * because a bbolt file starts with its total size. The stream is aborted if the client stops
- * reading.
+ * reading, or if the store cancels its view.
  */
-import type { Backend, BackendView } from '@quorate/backend';
+import { type Backend, type BackendView, ViewCanceledError } from '@quorate/backend';
 import type { Clock, Timer } from '@quorate/base';
 import { KvError, SnapshotResponse, Status } from '@quorate/proto';
 import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
@@ -62,7 +62,7 @@ export async function sendBackup(
     const failure = isStillLive(options, backend) ? error : new KvError('stopped');
     const reason = failure instanceof Error ? failure.message : String(failure);
     options.unfinished.failed({ client: call.peer, reason });
-    stream.fail(failure);
+    stream.fail(failure instanceof ViewCanceledError ? new StatusError(Status.RESOURCE_EXHAUSTED, reason) : failure);
   }
 }
 

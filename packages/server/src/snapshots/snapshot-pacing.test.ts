@@ -12,7 +12,8 @@ const state = { sizeInUseBytes: () => 1_000_000 } as Backend;
 const hooks = { onIndex: () => {}, isWanted: () => true };
 
 /** Sends chunks of these sizes to member 2 and records their arrival times. */
-function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
+function setUp(bytesPerSecond: number, sizes: readonly number[] = [], isConnected = true) {
+  const views = { closed: 0 };
   const clock = new ManualClock();
   const arrived: { atMs: number; bytes: number }[] = [];
   const counts = new Map<string, number>();
@@ -42,9 +43,11 @@ function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
     meter,
     bytesPerSecond,
     wal: { syncStartedAtMs: undefined, latency: { recent: () => ({ writes: 0, slow: 0, longestMs: 0, tookMs: 0 }) } },
-    peers: { sendSnapshot: (_message, chunks) => take(chunks) },
+    peers: {
+      sendSnapshot: (_message, chunks) => (isConnected ? take(chunks) : Promise.reject(new Error('not connected'))),
+    },
     snapshotter: {
-      prepare: (one) => Promise.resolve({ message: one, chunks: stream() }),
+      prepare: (one) => Promise.resolve({ message: one, chunks: stream(), close: () => void views.closed++ }),
       receive: async (_message, chunks, offer) => {
         await take(chunks);
         if (!(await offer())) throw new Error('not wanted');
@@ -61,7 +64,7 @@ function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
     }
     await settled;
   };
-  return { clock, arrived, counts, gauges, lines, transfer, until, stream };
+  return { clock, arrived, counts, gauges, lines, transfer, until, stream, views };
 }
 
 test('sends at the configured rate, with a burst of at most 100 ms', async () => {
@@ -117,4 +120,10 @@ test('counts a rejected snapshot as a failure on the side that rejected it', asy
   expect(gauges.get('etcd_network_snapshot_receive_inflights_total {"From":"1"}')!()).toBe(0);
   await transfer.receive(message, stream(), () => Promise.resolve(true));
   expect(counts.get('etcd_network_snapshot_receive_success {"From":"1"}')).toBe(1);
+});
+
+test('closes the view if the transport never reads the snapshot', async () => {
+  const { transfer, views } = setUp(0, [1], false);
+  await expect(transfer.send(message, state, hooks)).rejects.toThrow('not connected');
+  expect(views.closed).toBe(1);
 });

@@ -81,9 +81,14 @@ export class SnapshotPacing {
     const { peers, snapshotter } = this.#options;
     const totalBytes = backend.sizeInUseBytes();
     await this.#run('send', { peer: message.to, totalBytes }, async (progress) => {
-      const { message: complete, chunks } = await snapshotter.prepare(message, backend);
-      onIndex(complete.snapshot?.metadata?.index ?? 0);
-      await peers.sendSnapshot(complete, this.#paced(whileWanted(this.#counted('send', progress, chunks), isWanted)));
+      const { message: complete, chunks, close } = await snapshotter.prepare(message, backend);
+      try {
+        onIndex(complete.snapshot?.metadata?.index ?? 0);
+        await peers.sendSnapshot(complete, this.#paced(whileWanted(this.#counted('send', progress, chunks), isWanted)));
+      } finally {
+        // A transport that cannot connect never reads the chunks.
+        close();
+      }
     });
   }
 

@@ -1,0 +1,47 @@
+import { statSync } from 'node:fs';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import type { Backend, BackendView } from './backend.ts';
+import { buckets } from './buckets.ts';
+import { quietFactory } from './testing/quiet-factory.ts';
+import { endangersDisk, ViewCanceledError } from './view-limit.ts';
+
+const mebibyte = 1024 ** 2;
+
+test.each([
+  { written: 900, hasFileGrown: true, unused: 900, free: 1_000, endangers: false },
+  { written: 10, hasFileGrown: true, unused: 1_000, free: 900, endangers: true },
+  { written: 50_000, hasFileGrown: true, unused: 50_000, free: 4_000, endangers: false },
+  { written: 10, hasFileGrown: false, unused: 2_000, free: 100, endangers: false },
+  { written: 1_100, hasFileGrown: false, unused: 2_000, free: 100, endangers: true },
+  { written: 1_000, hasFileGrown: true, unused: 1, free: 100, endangers: false },
+])('judges a view by the MiB that it holds and leaves: %o', ({ written, hasFileGrown, unused, free, endangers }) => {
+  const cost = { writtenBytes: written * mebibyte, hasFileGrown };
+  expect(endangersDisk(cost, unused * mebibyte, free * mebibyte)).toBe(endangers);
+});
+
+test('cancels slow views before they fill the disk, also when they are retried, and serves a short one', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'quorate-views-'));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  const freeBytes = async (): Promise<number> => 8 * mebibyte - statSync(join(directory, 'db')).size;
+  const backend = await quietFactory(directory, { freeBytes }).open('db');
+  for (let attempt = 0; attempt < 8; attempt++) {
+    const view = await viewUnderWrites(backend, 24);
+    expect(() => view.range(buckets.key, { from: '' })).toThrow(ViewCanceledError);
+    view.close();
+  }
+  expect(backend.sizeBytes()).toBeLessThan(6 * mebibyte);
+  expect((await viewUnderWrites(backend, 8)).range(buckets.key, { from: '' })).toHaveLength(1);
+  await backend.close();
+});
+
+async function viewUnderWrites(backend: Backend, commits: number): Promise<BackendView> {
+  const view = await backend.openView();
+  for (let i = 0; i < commits; i++) {
+    backend.put(buckets.key, 'hot', Buffer.alloc(mebibyte / 4, i));
+    await backend.commit().done;
+  }
+  return view;
+}
