@@ -377,3 +377,9 @@ describe('corruption', () => {
     for (const revision of [1, 2, 3, 4, 5, 6]) await expectRevision(disk, cluster, revision);
   });
 });
+
+test('resolves if it is stopped before the first read of a new series', async () => {
+  const backup = new TestBackup();
+  backup.start();
+  await expect(backup.stop()).resolves.toBe(0);
+});

@@ -12,19 +12,26 @@ import { applyRetention } from './retention.ts';
 import { SeriesRecorder, type SeriesStart } from './series-recorder.ts';
 
 /**
- * Records until `signal` is aborted, or once. Resolves to the last revision when everything is
- * durable. Rejects if the disk fails or the cluster rejects a request.
+ * Records until `signal` is aborted, or once. Resolves to the last revision, or 0 if there is
+ * none, when everything is durable. Rejects if the disk fails or the cluster rejects a request.
  */
 export async function record(options: RecorderOptions): Promise<number> {
   // If the disk is full, nothing can be written before space is freed.
   await options.disk.remove(fullPartName);
   await applyRetention(options);
   let start = await resumeSeries(options);
+  let lastRevision = 0;
   for (;;) {
-    start ??= await nextSeries(options);
+    try {
+      start ??= await nextSeries(options);
+    } catch (error) {
+      if (options.isOnce || !options.signal.aborted || error !== options.signal.reason) throw error;
+      return lastRevision;
+    }
     const { revision, reason } = await new SeriesRecorder(options, start).run();
     if (reason === undefined) return revision;
     options.onEvent({ kind: 'broken', reason });
+    lastRevision = revision;
     start = undefined;
   }
 }

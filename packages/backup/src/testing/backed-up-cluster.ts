@@ -31,9 +31,11 @@ export class BackedUpCluster extends MiniCluster {
     const { endpoints, kv, lease } = this.client({ endpoints: ['a:1', 'b:1'] });
     // With one endpoint, the loss of the leader fails a watch instead of moving it.
     const watching = this.client({ endpoints: ['c:1'] });
-    // A read gets no signal, so its response always wins a race with an abort.
-    const get: SourceCluster['kv']['get'] = (key, options, { endpoint } = {}) =>
-      this.dead.has(endpoint ?? '') ? Promise.reject(new KvError('stopped')) : kv.get(key, options);
+    // A read gets its signal only if that is already aborted, so its response always wins a race with an abort.
+    const get: SourceCluster['kv']['get'] = (key, options, { endpoint, signal } = {}) =>
+      this.dead.has(endpoint ?? '')
+        ? Promise.reject(new KvError('stopped'))
+        : kv.get(key, options, signal?.aborted ? { signal } : {});
     return { endpoints, kv: { get }, lease, maintenance: this.maintenance, watch: watching.watch.bind(watching) };
   }
 
