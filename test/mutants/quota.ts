@@ -30,14 +30,14 @@ export const quota: readonly Mutant[] = [
     {
       id: 'quota-of-the-file',
       fault: 'Pages freed by a compaction count as used.',
-      from: 'quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes)',
-      to: 'quota.allows(cost, backend.sizeBytes())',
+      from: 'return backend.sizeInUseBytes() + backend.stagedBytes;',
+      to: 'return backend.sizeBytes();',
     },
     {
       id: 'staged-bytes-are-free',
       fault: 'Uncommitted bytes are not counted, so a burst of writes exceeds the quota.',
-      from: 'quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes)',
-      to: 'quota.allows(cost, backend.sizeInUseBytes())',
+      from: 'return backend.sizeInUseBytes() + backend.stagedBytes;',
+      to: 'return backend.sizeInUseBytes();',
     },
     {
       id: 'alarm-never-disarmed',

@@ -15,10 +15,10 @@ test.each([
   expect(stderr.match(/(?<=^ {2}).*(?= (?:get|compaction|defrag|alarm) )/gm)).toEqual(Array(4).fill(kvctl));
 });
 
-test('quotes a data directory, and does not defragment it', () => {
+test('quotes a data directory, and defragments only that store', () => {
   const hint = noSpaceHint({ dataDir: "ada's data" });
   expect(hint).toContain(String.raw`  kvctl --data-dir='ada'\''s data' alarm disarm`);
-  expect(hint).not.toContain('defrag');
+  expect(hint).toContain("data' defrag\n");
 });
 
 test('names the user without any secret', () => {

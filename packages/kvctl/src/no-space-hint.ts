@@ -22,15 +22,15 @@ const fields = [
 /** Returns the hint for a full store. Its commands address `target`. */
 export function noSpaceHint(target: Partial<Globals>, env: Io['env'] = {}): ByteString {
   const kvctl = commandOf(target, env);
-  // With --data-dir, defrag would work offline, and the store is not etcd.
-  const defrag = target.dataDir ? '' : `  ${kvctl} defrag --cluster                  # needed only on etcd\n`;
+  const defrag = target.dataDir ? 'defrag' : 'defrag --cluster';
   const remedy = target.dataDir
     ? 'tuning.quotaBackendBytes.'
-    : '--quota-backend-bytes on the members.\nTo prevent this, start kvd with --auto-compaction-on-nospace.';
+    : '--quota-backend-bytes on the members.\nTo compact automatically, start kvd with --auto-compaction-on-nospace.';
   return `Hint: the store has reached its quota. To discard its history and resume writes, run:
   ${kvctl} get anything -w json              # note "revision" in the header
   ${kvctl} compaction <revision> --physical
-${defrag}  ${kvctl} alarm disarm
+  ${kvctl} ${defrag}
+  ${kvctl} alarm disarm
 If it is still full, delete keys and repeat, or raise ${remedy}
 `;
 }

@@ -200,6 +200,7 @@ function memoryRuntime(clock: Clock, peers: PeerTransport, { logs, ...environmen
 function noticesOf({ notices: logger }: MemberLogs): NonNullable<Runtime['spaceNotices']> {
   const advice = {
     compact: () => 'await db.compact()',
+    defragment: 'await db.maintenance.defragment()',
     disarm: 'await db.compact()',
     quota: 'tuning.quotaBackendBytes',
     automatic: 'tuning.autoCompaction',

@@ -208,7 +208,7 @@ describe('process warnings without a logger', () => {
     for (let i = 0; i < 17; i++) await db.text.put(`key/${i}`, 'x'.repeat(50_000));
     await expect.poll(() => warned).toHaveLength(1);
     expect(warned[0]).toMatch(
-      /^store is running out of space: delete keys or raise tuning\.quotaBackendBytes \(share: 8\d %/,
+      /^store is running out of space: defragment it, delete keys or raise tuning\.quotaBackendBytes \(share: 8\d %/,
     );
   });
 

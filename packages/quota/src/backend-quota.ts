@@ -5,8 +5,8 @@
  * alarm matters. A write that fails with `noSpace` is therefore never applied. (etcd also checks
  * each member's file size at apply time, and executes the write despite returning an error.)
  *
- * Sizes are bytes in use: pages freed by compaction do not count, and staged writes do. etcd
- * measures the file size, so it only regains space through defragmentation.
+ * Sizes are bytes in use: pages that compaction empties do not count, but partly empty pages and
+ * staged writes do. etcd measures the file size, so it only regains space through defragmentation.
  */
 import type { Logger, Meter } from '@quorate/base';
 import type { PutRequest, RequestOp, TxnRequest } from '@quorate/proto';

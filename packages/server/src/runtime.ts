@@ -64,6 +64,8 @@ export interface PersistentText {
 export interface SpaceAdvice {
   /** Returns the command that compacts up to `revision` and disarms the alarm if it is active. */
   readonly compact: (revision: number, isAlarmed: boolean) => string;
+  /** The command that defragments the store. */
+  readonly defragment: string;
   /** The command that disarms the NOSPACE alarm. */
   readonly disarm: string;
   /** Name of the setting that controls the quota. */

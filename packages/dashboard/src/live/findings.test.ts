@@ -37,8 +37,9 @@ test('lists the steps and commands that free space in a full database', () => {
   const full = snapshot(['etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"} 1']);
   expect(titles(full)).toEqual(['error: Writes are rejected: the database on m3 is full']);
   const { steps, reason } = findingsOf(full)[0]!;
-  expect(steps.map(({ action }) => action)).toEqual([undefined, 'backup', undefined, 'compact', 'disarm']);
-  expect(steps.map(({ isSpaceShown }) => isSpaceShown)).toEqual([true, ...Array(4)]);
+  expect(steps.map(({ action }) => action)).toEqual([undefined, 'backup', undefined, 'compact', undefined, 'disarm']);
+  expect(steps.map(({ isSpaceShown }) => isSpaceShown)).toEqual([true, ...Array(5)]);
+  expect(steps.at(-2)?.command).toBe('kvctl defrag --cluster');
   expect(steps.map(({ command }) => command)).toContain('kvctl compaction 70 --physical');
   expect(reason).toContain('m1 uses 50 B of 100 B.');
   expect(titles(snapshot([], { dbSizeInUse: '85' }))).toEqual([

@@ -156,7 +156,7 @@ const largerQuota: Step = { text: 'restart all members with a larger', command: 
 function freeSpaceSteps(snapshot: Snapshot): readonly Step[] {
   const { revision = '0' } = snapshot.status.header;
   const { usedBytes, historyBytes = 0 } = spaceOf(snapshot);
-  const deletion = { text: 'Current keys use most of the space. Delete the keys that you no longer need.' };
+  const deletion = { text: 'Most of the space is not history. Delete the keys that you no longer need.' };
   return [
     { text: 'Find the keys that use the most space, and stop the client that writes them.', isSpaceShown: true },
     {
@@ -169,6 +169,10 @@ function freeSpaceSteps(snapshot: Snapshot): readonly Step[] {
       text: 'Compact the history.',
       command: `kvctl compaction ${revision} --physical`,
       action: 'compact',
+    },
+    {
+      text: 'If the database is still nearly full, defragment it. Partly empty pages count against the quota.',
+      command: 'kvctl defrag --cluster',
     },
   ];
 }

@@ -63,8 +63,8 @@ export function defragmentation(name: string): Action {
     effect: () => (
       <p>
         This rewrites the database of {name} without its free pages, which returns that space to the file system. It
-        needs as much free disk space as the data in use. The member keeps serving clients. Free pages do not count
-        against the quota.
+        needs as much free disk space as the data in use. The member keeps serving clients. It also fills partly empty
+        pages, which count against the quota.
       </p>
     ),
     command: () => 'kvctl defrag',

@@ -24,7 +24,8 @@ export function activeAlarm(
   if (!alarms.any(AlarmType.NOSPACE)) return undefined;
   if (pressure === 'none' && disarms) {
     const message = "a write did not fit in a member's quota, so the cluster rejects writes (NOSPACE)";
-    const advice = 'wait for the alarm to be disarmed automatically; if it recurs, delete keys or raise the quota';
+    const advice =
+      'wait for the alarm to be disarmed automatically; if it recurs, defragment, delete keys or raise the quota';
     return { ...common, message, facts: { advice } };
   }
   const message =
@@ -32,6 +33,8 @@ export function activeAlarm(
       ? 'the cluster rejects writes (NOSPACE): space is available again, but the alarm must be disarmed'
       : 'the store is full, so the cluster rejects writes (NOSPACE)';
   if (run !== '') return { ...common, message, facts: { run } };
-  const advice = isCompacting ? 'wait for the running compaction to free space' : 'delete keys, or raise the quota';
+  const advice = isCompacting
+    ? 'wait for the running compaction to free space'
+    : 'defragment the store, delete keys, or raise the quota';
   return { ...common, message, facts: { advice } };
 }

@@ -135,7 +135,7 @@ test('describes an active alarm and its remedy', () => {
   const advice = (isCompacting: boolean): unknown =>
     activeAlarm(alarms(AlarmType.NOSPACE), { ...full, isCompacting, run: '' })?.facts?.['advice'];
   expect([advice(false), advice(true)]).toEqual([
-    'delete keys, or raise the quota',
+    'defragment the store, delete keys, or raise the quota',
     'wait for the running compaction to free space',
   ]);
   expect(activeAlarm(alarms(AlarmType.NOSPACE, AlarmType.CORRUPT), full)?.message).toContain('CORRUPT');

@@ -219,3 +219,9 @@ test('counts staged, uncommitted bytes against the quota', () => {
   const space = gate();
   expect([99, 100].map((cost) => space.admits(cost))).toEqual([true, false]);
 });
+
+test('keeps the alarm while staged writes fill the quota', () => {
+  [inUseBytes, stagedBytes, alarms] = [500, 495, [me]];
+  gate().check();
+  expect(proposed).toEqual([]);
+});

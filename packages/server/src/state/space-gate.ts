@@ -136,9 +136,12 @@ export class SpaceGate {
   }
 
   #fits(cost: number): boolean {
-    const { quota, state } = this.#options;
-    const { backend } = state();
-    return quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes);
+    return this.#options.quota.allows(cost, this.#usedBytes());
+  }
+
+  #usedBytes(): number {
+    const { backend } = this.#options.state();
+    return backend.sizeInUseBytes() + backend.stagedBytes;
   }
 
   /**
@@ -180,12 +183,12 @@ export class SpaceGate {
   /** Returns a member whose NOSPACE alarm can be disarmed, judging by local state. */
   #staleAlarm(): MemberId | undefined {
     const { disarms, isLeader, memberId, quota, state } = this.#options;
-    const { alarms, backend, members } = state();
+    const { alarms, members } = state();
     if (!disarms || !alarms.any(AlarmType.NOSPACE)) {
       this.#othersSinceMs = undefined;
       return undefined;
     }
-    const hasSpace = quota.hasHeadroom(backend.sizeInUseBytes());
+    const hasSpace = quota.hasHeadroom(this.#usedBytes());
     if (hasSpace && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;
     if (!isLeader()) return undefined;
     const others = this.#othersWithAlarm();

@@ -54,7 +54,10 @@ test('does not recommend compaction when live keys fill the store', () => {
   watch.check(facts(990, 7, { historyBytes: 10, isAlarmed: true }));
   expect(watch.report.run).toBe('');
   expect(said).toMatchObject([
-    { message: 'store is running out of space: delete keys or raise --quota-backend-bytes' },
+    {
+      message: 'store is running out of space: defragment it, delete keys or raise --quota-backend-bytes',
+      run: 'kvctl defrag --cluster',
+    },
   ]);
 });
 
@@ -77,7 +80,13 @@ test('warns about uncompacted history at 50% of the quota', () => {
 });
 
 test('with automatic compaction, warns only about the space used by live keys', () => {
-  const advice = { compact: () => 'compact()', disarm: 'disarm()', quota: 'quotaBytes', automatic: 'automatic' };
+  const advice = {
+    compact: () => 'compact()',
+    defragment: 'defragment()',
+    disarm: 'disarm()',
+    quota: 'quotaBytes',
+    automatic: 'automatic',
+  };
   const watch = new SpaceWatch({ quota, logger, meter, advice, compactsOnNoSpace: true });
   watch.check(facts(990, 5, { historyBytes: 900 }));
   expect(said).toEqual([]);
@@ -86,6 +95,8 @@ test('with automatic compaction, warns only about the space used by live keys', 
   expect(said).toEqual([]);
   watch.check(facts(990, 6, { historyBytes: 100 }));
   expect(said).toEqual([
-    expect.objectContaining({ message: 'store is running out of space: delete keys or raise quotaBytes' }),
+    expect.objectContaining({
+      message: 'store is running out of space: defragment it, delete keys or raise quotaBytes',
+    }),
   ]);
 });

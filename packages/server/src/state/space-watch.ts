@@ -21,6 +21,7 @@ const disarm = 'kvctl alarm disarm';
 /** The default advice, in terms of kvd flags and kvctl commands. */
 export const kvdAdvice: SpaceAdvice = {
   compact: (revision, isAlarmed) => `kvctl compaction ${revision} --physical${isAlarmed ? ` && ${disarm}` : ''}`,
+  defragment: 'kvctl defrag --cluster',
   disarm,
   quota: '--quota-backend-bytes',
   automatic: '--auto-compaction-on-nospace',
@@ -127,13 +128,15 @@ export class SpaceWatch {
     const share = `${Math.floor((100 * inUseBytes) / quotaBytes)} %`;
     const sizes = { share, inUseBytes, historyBytes, quotaBytes };
     if (run === '') {
-      logger.warn(`store is running out of space: delete keys or raise ${advice.quota}`, sizes);
+      // Partly empty pages count as in use, and their share is unknown without reading every row.
+      const what = `store is running out of space: defragment it, delete keys or raise ${advice.quota}`;
+      logger.warn(what, { ...sizes, run: advice.defragment });
       return;
     }
     const what =
       level === historyLevel
         ? `most of the store is uncompacted history: compact it, or use ${advice.automatic}`
-        : `store is running out of space: compact the history, then delete keys or raise ${advice.quota}`;
+        : `store is running out of space: compact the history, then defragment, delete keys or raise ${advice.quota}`;
     logger.warn(what, { ...sizes, run });
   }
 }
