@@ -64,8 +64,10 @@ export class Startup {
     await removeDiscoveryFile(runtime.disk);
     // The file marks a fleet's directory, which this one no longer is.
     if (isFixedCluster(config)) await removeSeatFile(runtime.disk);
-    const isFleetData = isFleet(config) || (await readSeatFile(runtime.disk, data.identity)) !== undefined;
-    return isFleetData ? resumeRecovery(data, config, runtime) : data;
+    const seat = await readSeatFile(runtime.disk, data.identity);
+    if (seat === undefined && !isFleet(config)) return data;
+    // A forced recovery empties the member list in the file, and a replica fills it in.
+    return resumeRecovery(data, config, runtime, isFleet(config) && (seat?.members.length ?? 0) === 0);
   }
 
   /** Rejects with StartError if a directory without a log must not get a new member. */

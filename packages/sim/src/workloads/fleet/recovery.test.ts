@@ -2,6 +2,7 @@
 import type { CrashPointName } from '@quorate/base';
 import { StoreReplacedError } from '@quorate/client';
 import { standalonePeerUrl, startMember } from '@quorate/formation';
+import { PutRequest } from '@quorate/proto';
 import { standaloneTransport } from '@quorate/quorate/internal';
 import type { MemberConfig } from '@quorate/server';
 import { expect, test, vi } from 'vitest';
@@ -73,6 +74,7 @@ class Scenario {
     { spec }: Replica,
     point?: [CrashPointName, number],
     settings: Partial<MemberConfig> = {},
+    insists = false,
   ): Promise<number | undefined> {
     const { cluster } = this.fleet;
     const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true, ...settings };
@@ -82,6 +84,8 @@ class Scenario {
       const member = await startMember(config, { ...host.runtime(), peers: standaloneTransport(), onChanges() {} });
       await member.published();
       sim.disarm();
+      const put = PutRequest.create({ key: Buffer.from('recovered') });
+      if (insists) await new Promise((ok, fail) => member.kv.put(put, { ok, encoded: ok, pieces: ok, fail }));
       revision = member.state.store.currentRevision;
       await member.stop();
       sim.crash('process');
@@ -159,6 +163,22 @@ test('a directory without a seat file is bumped when it first starts in a fleet'
     await survivor.spec.volume.disk.remove('seat');
     expect(await s.force(survivor)).toBe(2);
     expect(await s.stored(s.start(survivor.spec))).toEqual(['open', bump + 2]);
+  }));
+
+test('a directory without a seat file that has accepted a write is bumped once, and does not yield', () =>
+  simulate(3, async (s) => {
+    const [survivor, ...others] = await s.bootstrap();
+    await s.choose(survivor);
+    await survivor.spec.volume.disk.remove('seat');
+    expect(await s.force(survivor, undefined, {}, true)).toBe(3);
+    await s.put(others[0], 'lost');
+
+    const recovered = s.start(survivor.spec);
+    await s.sleep(30_000);
+    for (const replica of [recovered, ...others]) expect(await s.stored(replica)).toEqual(['open', bump + 3]);
+    await s.stop(recovered);
+    await survivor.spec.volume.disk.remove('seat');
+    expect(await s.stored(s.start(survivor.spec))).toEqual(['open', bump + 3]);
   }));
 
 test('a directory that is forced with the settings of a fixed cluster is not bumped', () =>
