@@ -405,7 +405,7 @@ export class FleetReplica implements Replica, ReportedCluster {
     const { clusterId, epoch, members: knownMembers } = this.#state.cluster;
     const peerUrls = this.#opening.isOpen ? ownUrlsOf(config) : undefined;
     const { fault } = this.#state.phase as typeof phase;
-    const disposal = disposalOf(this.#member?.logHistory, release.history, fault?.kind);
+    const disposal = disposalOf(this.#member, release, fault?.kind);
     const directory = await retire(this.#runtime, disposal, { clusterId, epoch, knownMembers, peerUrls });
     if (directory === undefined) logger.info('gave up the seat, and deleted data that the leader has');
     else notices.warn('gave up the seat, and set the data aside', { directory, advice: setAsideAdvice });

@@ -62,13 +62,27 @@ test.each<[string, LogHistory | undefined, LogHistory | undefined, FaultKind | u
   ['a tail that may have been acknowledged', history([5], 12, 9), leader, undefined, 'keep'],
   ['committed entries that the leader lacks', history([5], 12), leader, undefined, 'diverged'],
   ['another run in the same term', history([5, 7], 15), leader, undefined, 'diverged'],
-  ['more entries than the leader', history([5, 6], 19), leader, undefined, 'keep'],
+  ['more entries than the leader', history([5, 6], 19, 18), leader, undefined, 'keep'],
+  ['more committed entries than the leader', history([5, 6], 19), leader, undefined, 'diverged'],
+  ['later terms than the leader', history([5, 6, 8], 25), leader, undefined, 'diverged'],
+  ['another run after the last known commit', history([5, 7], 15, 9), leader, undefined, 'diverged'],
   ['a log under a leader without a history', history([5, 6], 15), undefined, undefined, 'keep'],
   ['a log that an earlier version led', history([0], 9), history([0], 9), undefined, 'keep'],
   ['a corrupt prefix', history([5, 6], 15), leader, 'unusable', 'keep'],
   ['superseded data whose member never started', undefined, leader, 'diverged', 'diverged'],
 ])('disposes of %s', (_name, own, theirs, fault, expected) => {
-  expect(disposalOf(own, theirs, fault)).toBe(expected);
+  const member = own && { logHistory: own, removedBySoleLeader: undefined };
+  expect(disposalOf(member, { leader: 2n, history: theirs }, fault)).toBe(expected);
+});
+
+test.each<[bigint, FaultKind | undefined, Disposal]>([
+  [2n, undefined, 'delete'],
+  [3n, undefined, 'keep'],
+  [2n, 'unusable', 'keep'],
+  [2n, 'diverged', 'diverged'],
+])('without a history, a log that member 2 delivered is released by %s with fault %s: %s', (id, fault, expected) => {
+  const member = { logHistory: history([0], 9), removedBySoleLeader: 2n };
+  expect(disposalOf(member, { leader: id, history: undefined }, fault)).toBe(expected);
 });
 
 test.each([false, true])('a crash at any step leaves the data whole; wal is a mount: %s', async (isMount) => {

@@ -8,11 +8,13 @@
  */
 import { type Disk, joinPath, randomId } from '@quorate/base';
 import { type DiscoveryRecord, readDiscoveryFile, removeSeatFile, writeDiscoveryFile } from '@quorate/formation';
-import type { LogHistory } from '@quorate/proto';
+import type { PeerSeatResponse } from '@quorate/proto';
 import {
+  conflictsWith,
   corruptionMarkerName,
   type FaultKind,
   historyContains,
+  type Member,
   nextStoreName,
   positionAt,
   type Runtime,
@@ -39,20 +41,24 @@ const namePattern = new RegExp(`^\\d{8}T\\d{6}Z(${divergedSuffix})?$`);
 const legacySuffixes = { keep: '.replaced', superseded: '.superseded' } as const;
 const copyChunkBytes = 1024 * 1024;
 
-/** Compares the log of a stopped member with the leader's. Either is undefined if it is unknown. */
+/** Compares the log of a stopped member with that of the leader that has released it. A member that never started is undefined. */
 export function disposalOf(
-  own: LogHistory | undefined,
-  leader: LogHistory | undefined,
+  member: Pick<Member, 'logHistory' | 'removedBySoleLeader'> | undefined,
+  { leader, history }: Pick<PeerSeatResponse, 'leader' | 'history'>,
   fault: FaultKind | undefined,
 ): Disposal {
   if (fault === 'unusable') return 'keep';
-  const leaderHas = (index: 'lastIndex' | 'commitIndex'): string => {
-    const position = own && positionAt(own, own[index]);
-    return position === undefined || leader === undefined ? 'unknown' : historyContains(leader, position);
-  };
+  if (member === undefined || history === undefined) {
+    if (fault === 'diverged') return 'diverged';
+    return member?.removedBySoleLeader === leader ? 'delete' : 'keep';
+  }
+  const own = member.logHistory;
   // A follower can hold an acknowledged write without knowing that it is committed.
-  if (leaderHas('lastIndex') === 'yes') return 'delete';
-  return fault === 'diverged' || leaderHas('commitIndex') === 'no' ? 'diverged' : 'keep';
+  const last = positionAt(own, own.lastIndex);
+  if (last !== undefined && historyContains(history, last) === 'yes') return 'delete';
+  // A leader that has confirmed a report does not lag, so without a fork it has every committed entry.
+  const isForked = own.commitIndex > history.lastIndex || conflictsWith(own, history);
+  return isForked || fault === 'diverged' ? 'diverged' : 'keep';
 }
 
 /**

@@ -1,4 +1,4 @@
-export { areForked, type Containment, historyContains, positionAt } from '@quorate/apply';
+export { areForked, type Containment, conflictsWith, historyContains, positionAt } from '@quorate/apply';
 export { type Credentials, OwnMetadata } from './auth/access.ts';
 export {
   corruptionMarkerName,

@@ -379,6 +379,11 @@ export class Member implements MemberServices {
     return this.#layers.consensus.historyGuard.history;
   }
 
+  /** The leader that delivered the whole log, if the member has just applied its own removal from that log. */
+  get removedBySoleLeader(): MemberId | undefined {
+    return this.#admission.hasAppliedOwnRemoval ? this.#layers.consensus.historyGuard.source.soleLeader : undefined;
+  }
+
   /** The position of the last entry in the log. Also available after the member has stopped. */
   get lastLogPosition(): LogPosition {
     return this.#layers.consensus.historyGuard.lastPosition;

@@ -244,3 +244,28 @@ test('one surviving voter recovers the fleet as the manual describes', async () 
   await fleet.settled(3);
   expect(await fleet.replicas.get(4)!.text.get('last')).toBe('write');
 });
+
+test('a handover under a leader of 0.12.0 deletes the data only if that leader delivered all of it', async ({
+  skip,
+}) => {
+  const build = releasedBuild('bb35fb4c') ?? skip('the git history does not contain bb35fb4c');
+  const released = await build.load<{ open: typeof open }>('quorate');
+  const fleet = await startFleet(3, { open: released.open }, 4);
+  const leader = fleet.voters.find((i) => fleet.replicas.get(i)!.isLeader)!;
+  const follower = (leader + 1) % 3;
+  const options = { cluster: { join: fleet.urls } };
+  const handOver = async (from: number, to: number): Promise<void> => {
+    await fleet.start(to, options);
+    await fleet.replicas.get(from)!.leave({ timeoutMs: eventually.timeout });
+    await fleet.stop(from);
+    await fleet.settled(3);
+  };
+  await handOver(follower, 3);
+  await handOver(3, follower);
+  expect([fleet.hasData(3), fleet.setAside(3)]).toEqual([false, []]);
+
+  await fleet.stop(follower);
+  await fleet.start(follower, options);
+  await handOver(follower, 3);
+  expect(fleet.setAside(follower)).toHaveLength(1);
+});

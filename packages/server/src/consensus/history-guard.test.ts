@@ -10,14 +10,14 @@ import { HistoryGuard } from './history-guard.ts';
 const { MSG_APP, MSG_APP_RESP, MSG_DIVERGED, MSG_HEARTBEAT, MSG_HEARTBEAT_RESP, MSG_HISTORY_REQ } = MessageType;
 const first = { index: 1, term: 2, runId: 22 };
 
-/** Member 1 in term 3. It has committed ten entries of term 2. */
-function member(role: Role) {
+/** Member 1, by default in term 3. It has committed ten entries of term 2. */
+function member(role: Role, term = 3) {
   const clock = new ManualClock();
   const sent: number[] = [];
   const failures: unknown[] = [];
   const add = vi.fn();
   const log = { committedIndex: 10, lastIndex: 10, logStart: { index: 0, term: 0 }, entries: () => [] };
-  const rawNode = { ...log, role, term: 3, beat: vi.fn() };
+  const rawNode = { ...log, role, term, beat: vi.fn() };
   const guard = new HistoryGuard({
     memberId: 1n,
     clock,
@@ -55,6 +55,23 @@ test('leaves leaders of an earlier version or a lower term to Raft', () => {
   expect(admits({ type: MSG_APP })).toBe(true);
   rawNode.term = 4;
   expect(admits(heartbeat(8, 8))).toBe(true);
+});
+
+test.for<[string, number, (guarded: ReturnType<typeof member>) => unknown, bigint | undefined]>([
+  ['nothing else happens', 0, ({ admits }) => admits({ type: MSG_HEARTBEAT }), 2n],
+  ['another peer reconnects', 1, ({ guard }) => [3n, 3n].map((peer) => guard.connected(peer)), 2n],
+  ['the member started with entries of a leader', 2, () => {}, undefined],
+  ['the leader reconnects', 0, ({ guard }) => guard.connected(2n), undefined],
+  ['the leader has another term', 0, ({ admits }) => admits({ type: MSG_APP, term: 4 }), undefined],
+  ['another member leads the same term', 0, ({ admits }) => admits({ type: MSG_APP, from: 3n }), undefined],
+  ['the member leads', 0, ({ guard }) => guard.startRun(), undefined],
+  ['the leader is silent', 0, ({ clock }) => clock.advance(5_001), undefined],
+])('knows whether one leader delivered the whole log if %s', ([, term, act, expected]) => {
+  const guarded = member(Role.follower, term);
+  guarded.guard.connected(2n);
+  guarded.admits({ type: MSG_APP });
+  act(guarded);
+  expect(guarded.guard.source.soleLeader).toBe(expected);
 });
 
 test('ignores a leader that lacks committed entries, and fails only once that leader has committed its own', () => {

@@ -89,6 +89,11 @@ export class PeerAdmission {
     return this.#options.members()?.has(id) === true;
   }
 
+  /** Also available after the member has stopped. */
+  get hasAppliedOwnRemoval(): boolean {
+    return this.#confirmationTimer !== undefined;
+  }
+
   /** Whether the member was removed, in which case its messages are ignored. */
   isRemoved(id: MemberId): boolean {
     return this.#options.members()?.wasRemoved(id) === true || this.#isRemovedInReplay(id);
