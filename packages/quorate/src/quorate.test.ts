@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { EventEmitter, once } from 'node:events';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -161,6 +162,15 @@ test('leases expire when a TestClock advances, unless they are kept alive', asyn
   expect([await db.text.get('code'), await db.text.get('kept'), session.isAlive]).toEqual([undefined, 'x', true]);
   await session.close();
   await expect(clock.advance('1m' as unknown as number)).rejects.toThrow("advance takes milliseconds, not '1m'");
+});
+
+test('a TestClock fires a timer in the async context that started it', async () => {
+  const [clock, tenant] = [new TestClock(), new AsyncLocalStorage<string>()];
+  const seen = new Promise((resolve) =>
+    tenant.run('acme', () => clock.after(60_000, () => resolve(tenant.getStore()))),
+  );
+  await clock.advance(60_000);
+  expect(await seen).toBe('acme');
 });
 
 test('a logger without `with`, such as console, gets each message with all its fields', () => {

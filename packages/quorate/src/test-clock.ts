@@ -2,6 +2,7 @@
  * A clock for testing applications that embed a member. It runs in real time and can be advanced,
  * so that tests need not wait for leases to expire.
  */
+import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import { type Clock, nextTurn, type Timer } from '@quorate/base';
 import { nodeClock } from '@quorate/runtime';
@@ -9,6 +10,8 @@ import { nodeClock } from '@quorate/runtime';
 interface Pending {
   readonly atMs: number;
   readonly fn: () => void;
+  /** The async context that started the timer. */
+  readonly scope: AsyncResource;
   /** The real timer, which fires if the clock is not advanced first. */
   timer: Timer;
 }
@@ -46,7 +49,12 @@ export class TestClock implements Clock {
   }
 
   after(delayMs: number, fn: () => void): Timer {
-    const pending: Pending = { atMs: this.nowMs() + delayMs, fn, timer: this.#arm(delayMs, () => this.#fire(pending)) };
+    const pending: Pending = {
+      atMs: this.nowMs() + delayMs,
+      fn,
+      scope: new AsyncResource('QuorateTestTimer'),
+      timer: this.#arm(delayMs, () => this.#fire(pending)),
+    };
     this.#pending.add(pending);
     return {
       cancel: () => {
@@ -61,8 +69,9 @@ export class TestClock implements Clock {
   }
 
   /**
-   * Advances the clock by `ms`, firing the due timers in order. A lease is deleted one or two
-   * seconds after its TTL.
+   * Advances the clock by `ms`, in steps of `ms / 1000` or one second, whichever is shorter. Each
+   * step fires the due timers in order, so a repeating timer fires at most once per step. A lease
+   * is deleted one or two seconds after its TTL.
    */
   async advance(ms: number): Promise<void> {
     if (!Number.isFinite(ms)) throw new TypeError(`advance takes milliseconds, not ${inspect(ms)}`);
@@ -95,6 +104,6 @@ export class TestClock implements Clock {
 
   #fire(pending: Pending): void {
     pending.timer.cancel();
-    if (this.#pending.delete(pending)) pending.fn();
+    if (this.#pending.delete(pending)) pending.scope.runInAsyncScope(pending.fn);
   }
 }
