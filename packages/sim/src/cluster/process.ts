@@ -3,18 +3,19 @@
  * delayed while it is paused. Every callback into a member passes through here.
  */
 import type { Scheduler } from '../scheduler.ts';
-import { Gate } from './gate.ts';
 
 export class SimProcess {
   readonly #scheduler: Scheduler;
   readonly #enter: (run: () => void) => void;
-  readonly #frozen: Gate;
   readonly #onUncaught: ((error: unknown) => void) | undefined;
   readonly #deathListeners: (() => void)[] = [];
-  /** The callbacks that wait for the end of a {@link pause}. */
-  readonly #deferred = new Set<() => void>();
+  /** The callbacks that wait for the end of a pause, oldest first. */
+  readonly #held: (() => void)[] = [];
   #alive = true;
+  #isFrozen = false;
   #pausedUntilMs = 0;
+  /** The scheduler's event in which the process ran last. */
+  #lastEvent = -1;
 
   /**
    * `onUncaught` receives the errors that callbacks throw. By default they fail the run. `enter`
@@ -28,7 +29,6 @@ export class SimProcess {
     this.#onUncaught = onUncaught;
     this.#enter = enter;
     this.#scheduler = scheduler;
-    this.#frozen = new Gate(scheduler);
   }
 
   get alive(): boolean {
@@ -36,32 +36,36 @@ export class SimProcess {
   }
 
   get isPaused(): boolean {
-    return this.#frozen.isClosed || this.#pausedUntilMs > this.#scheduler.nowMs;
+    return this.#isFrozen || this.#pausedUntilMs > this.#scheduler.nowMs;
   }
 
   /**
    * Wraps a callback so that it is dropped if the process is dead, and deferred while it is paused.
    */
   readonly guard = (run: () => void): (() => void) => {
-    const guarded = (): void => {
+    return () => {
       if (!this.#alive) return;
-      const waitMs = this.#pausedUntilMs - this.#scheduler.nowMs;
-      if (waitMs > 0) this.#defer(waitMs, guarded);
-      else if (this.#frozen.isClosed) this.#frozen.pass(guarded);
-      else this.#run(run);
+      // After a pause, only the calls of the running callback may overtake those that are still held.
+      const mustQueue = this.#held.length > 0 && this.#lastEvent !== this.#scheduler.eventCount;
+      if (!this.isPaused && !mustQueue) return this.#run(run);
+      this.#held.push(run);
+      if (!this.#isFrozen) this.#scheduler.after(this.#pausedUntilMs - this.#scheduler.nowMs, this.#wake);
     };
-    return guarded;
   };
 
-  #defer(waitMs: number, run: () => void): void {
-    const wake = (): void => {
-      if (this.#deferred.delete(wake)) run();
-    };
-    this.#deferred.add(wake);
-    this.#scheduler.after(waitMs, wake);
+  /** Runs the oldest held callback. Unless the process is frozen, each one has a wakeup scheduled. */
+  readonly #wake = (): void => {
+    if (!this.#alive || this.#isFrozen || this.#held.length === 0) return;
+    if (this.isPaused) this.#scheduler.after(this.#pausedUntilMs - this.#scheduler.nowMs, this.#wake);
+    else this.#run(this.#held.shift()!);
+  };
+
+  #wakeAll(): void {
+    for (const _ of this.#held) this.#scheduler.after(0, this.#wake);
   }
 
   #run(run: () => void): void {
+    this.#lastEvent = this.#scheduler.eventCount;
     this.#scheduler.processEvents.current = this;
     try {
       this.#enter(run);
@@ -100,12 +104,13 @@ export class SimProcess {
   /** Ends a {@link pause} at `untilMs` at the latest. */
   shortenPause(untilMs: number): void {
     this.#pausedUntilMs = Math.min(this.#pausedUntilMs, untilMs);
-    for (const wake of this.#deferred) this.#scheduler.after(0, wake);
+    this.#wakeAll();
   }
 
   /** Pauses or resumes the process, for a pause of unknown duration. */
   setPaused(isPaused: boolean): void {
-    this.#frozen.setClosed(isPaused);
+    if (this.#isFrozen && !isPaused) this.#wakeAll();
+    this.#isFrozen = isPaused;
   }
 
   onDeath(fn: () => void): void {
