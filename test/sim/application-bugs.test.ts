@@ -6,6 +6,7 @@ import { applicationBugs } from '../support/simulator/simulated-applications.ts'
 test.each([
   'cache: skips compacted events',
   'wallet: retries after an unknown outcome',
+  'uploads: write to a service without fencing',
   'shop: acknowledges before its write resolves',
 ])('finds the bug in %s', async (bug) => {
   const { options, symptom } = applicationBugs.find(({ name }) => name === bug)!;

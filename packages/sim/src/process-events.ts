@@ -6,9 +6,10 @@
 /**
  * `write` is the first application of a revision, on any member. At a `proposal`, a client has just
  * sent a write, or an embedded handle is about to. At a `commit`, the write is done, but its response is still in flight. At a `read`,
- * the client has the response, but the code that `simulate` tests has not acted on it yet.
+ * the client has the response, but the code that `simulate` tests has not acted on it yet. A
+ * `service-read` is the same moment in a call to a service.
  */
-export type EventSource = 'request' | 'response' | 'timer' | 'write' | 'proposal' | 'commit' | 'read';
+export type EventSource = 'request' | 'response' | 'timer' | 'write' | 'proposal' | 'commit' | 'read' | 'service-read';
 
 export interface ProcessHandle {
   readonly alive: boolean;

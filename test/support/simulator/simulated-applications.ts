@@ -46,6 +46,9 @@ export const applicationBugs: readonly ApplicationBug[] = [
   { name: 'shop replicas: acknowledge before the write', options: shop(3, 'does-not-await'), symptom: /was lost/ },
   { name: 'ledger: writes without fencing', options: ledger(false, 'no-fencing'), symptom: /does not match/ },
   { name: 'ledger replicas: write without fencing', options: ledger(true, 'no-fencing'), symptom: /does not match/ },
+  { name: 'uploads: write to a service without fencing', options: uploads(), symptom: /update was lost/ },
+  { name: 'upload replicas: write without fencing', options: asReplicas(uploads()), symptom: /update was lost/ },
+  { name: 'list replicas: retry an update', options: asReplicas(retriedAppends()), symptom: /appended twice/ },
   { name: 'prices: ignores gaps', options: prices(false, 'ignores-gaps'), symptom: /is stale/ },
   { name: 'price replicas: ignore gaps', options: prices(true, 'ignores-gaps'), symptom: /is stale/ },
 ];
@@ -353,6 +356,43 @@ function prices(embedded: boolean, bug?: 'ignores-gaps'): Scenario {
       const staleName = (): string | undefined => [...caches].find(([, cache]) => cache.size > 0)?.[0];
       for (let seconds = 0; seconds < 60 && staleName() !== undefined; seconds++) await sleep(1_000);
       assert.equal(staleName(), undefined, `the cache of ${staleName()} is stale`);
+    },
+  });
+}
+
+/** Three processes increment a counter in an external store, under a lock but without its fencing token. */
+function uploads(): Scenario {
+  return scenario({
+    async run({ spawn, service }) {
+      const written: number[] = [];
+      const store = service('store', { get: () => written.at(-1) ?? 0, put: (count: number) => written.push(count) });
+      const increment = async (): Promise<number> => store.put((await store.get()) + 1);
+      const workers = ['a', 'b', 'c'].map((name) =>
+        spawn(name, async ({ db }) => {
+          for (let i = 0; i < 2; i++) await db.withLock('locks/counter', increment).catch(() => {});
+        }),
+      );
+      await Promise.all(workers);
+      assert.equal(written.at(-1) ?? 0, written.length, 'an update was lost');
+    },
+  });
+}
+
+/** A process retries an update that is not idempotent, although a rejected one may have committed. */
+function retriedAppends(): Scenario {
+  return scenario({
+    run({ spawn }) {
+      let lastId = 0;
+      return spawn('app', async ({ db }) => {
+        while (lastId < 3) {
+          const id = ++lastId;
+          await retry(() => db.json.update<number[]>('ids', (ids = []) => [...ids, id]));
+        }
+      });
+    },
+    async check({ db }) {
+      const ids = (await db.json.get<number[]>('ids')) ?? [];
+      assert.equal(new Set(ids).size, ids.length, 'an ID was appended twice');
     },
   });
 }

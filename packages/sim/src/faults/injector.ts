@@ -269,6 +269,6 @@ export class FaultInjector {
 
 /** A triggered fault strikes either immediately, or while the event's effects are under way. */
 function reactionMs({ seed, clientTrigger }: PlannedFault): number {
-  const isUrgent = clientTrigger === 'proposal' || clientTrigger === 'commit' || clientTrigger === 'read';
+  const isUrgent = ['proposal', 'commit', 'read', 'service-read'].includes(clientTrigger ?? '');
   return seed % 2 === 0 || isUrgent ? 0 : (seed % 4_096) / 512;
 }

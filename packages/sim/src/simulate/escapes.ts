@@ -1,10 +1,12 @@
 /** Detects code in a simulated process that starts real I/O or a real timer. */
 import { createHook } from 'node:async_hooks';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { syncBuiltinESMExports } from 'node:module';
 import { Socket } from 'node:net';
 import type { Scheduler } from '../scheduler.ts';
-import { Patches } from './patches.ts';
-import { currentProcess } from './process-context.ts';
+import { Patches, replacements } from './patches.ts';
+import { type CurrentProcess, currentProcess } from './process-context.ts';
+import { replaceTimers } from './virtual-globals.ts';
 
 /** The types of asynchronous resources that complete in real time. */
 const escapes: readonly (readonly [type: RegExp, what: string])[] = [
@@ -23,6 +25,10 @@ const suspects: typeof escapes = [
 
 /** The real fetch publishes each request when it starts, and with its socket just before it is sent. */
 const fetchChannels = ['undici:request:create', 'undici:client:sendHeaders'];
+
+/** The finished runs whose processes real work may still resume. */
+const containedRuns = new WeakSet<object>();
+let hasContainedRuns = false;
 
 /** Code in a simulated process depends on real time. */
 export class EscapeError extends Error {
@@ -76,7 +82,7 @@ export function detectEscapes(scheduler: Scheduler, owner: object, uses: EscapeE
     (message as { readonly socket?: Socket }).socket?.destroy(error);
   };
   for (const channel of fetchChannels) subscribe(channel, onRequest);
-  const patches = new Patches();
+  const patches = new Patches((current) => current.owner === owner && !isContained(current));
   // Reporting a connection is not enough, because its request would still reach a real server.
   const { connect } = Socket.prototype;
   patches.set(Socket.prototype, 'connect', function (this: Socket, ...args: Parameters<Socket['connect']>) {
@@ -84,14 +90,43 @@ export function detectEscapes(scheduler: Scheduler, owner: object, uses: EscapeE
     if (escaped !== undefined && currentProcess.getStore()?.owner === owner) this.destroy(escaped);
     return result;
   });
-  // The source of the built-in fetch names its internal module. Any other function is a mock, and stays.
-  if (!String(globalThis.fetch).includes('internal/deps/undici')) patches.set(globalThis, 'fetch', globalThis.fetch);
+  if (isFetchMocked()) patches.set(globalThis, 'fetch', globalThis.fetch);
   else patches.replace(globalThis, { fetch: ({ name }) => Promise.reject(report(name, 'network I/O with fetch')) });
   return () => {
     for (const channel of fetchChannels) unsubscribe(channel, onRequest);
     hook.disable();
     patches.restore();
   };
+}
+
+/**
+ * Stops the processes of a finished run at their next timer, `fetch` or connection, in case real
+ * work resumes them. That can happen at any time, so the guards stay installed. They pass all
+ * other callers through, and report no errors, which the test runner would see as uncaught.
+ */
+export function containEscapes(owner: object): void {
+  containedRuns.add(owner);
+  const patches = new Patches(isContained);
+  // Restoring a mock may have removed the guards of an earlier escape.
+  if (!isFetchMocked() && !replacements.has(globalThis.fetch))
+    patches.replace(globalThis, { fetch: () => new Promise(() => {}) });
+  if (!replacements.has(globalThis.setTimeout)) replaceTimers(patches);
+  syncBuiltinESMExports();
+  if (hasContainedRuns) return;
+  hasContainedRuns = true;
+  const { connect } = Socket.prototype;
+  patches.set(Socket.prototype, 'connect', function (this: Socket, ...args: Parameters<Socket['connect']>) {
+    // A socket that is connecting buffers its writes.
+    return isContained() ? Object.assign(this, { connecting: true }) : connect.apply(this, args);
+  });
+  subscribe('undici:client:sendHeaders', (message) => {
+    if (isContained()) (message as { readonly socket: Socket }).socket.destroy();
+  });
+}
+
+/** Stops tracking the current process, which slows down every promise, unless {@link containEscapes} needs it. */
+export function stopTrackingProcesses(): void {
+  if (!hasContainedRuns) currentProcess.disable();
 }
 
 /** Creates an error in a hook, where the caller's frames come after many of Node.js itself. */
@@ -102,4 +137,16 @@ export function withCallerStack<Created extends Error>(create: () => Created): C
   Error.stackTraceLimit = stackTraceLimit;
   error.stack = error.stack!.replace(/\n +at (?:.* \()?node:.*/g, '');
   return error;
+}
+
+/**
+ * The source of the built-in fetch names its internal module. Restoring a mock that was installed
+ * during a simulation brings back the replacement of that simulation.
+ */
+function isFetchMocked(): boolean {
+  return !String(globalThis.fetch).includes('internal/deps/undici') && !replacements.has(globalThis.fetch);
+}
+
+function isContained(current: CurrentProcess | undefined = currentProcess.getStore()): boolean {
+  return current !== undefined && containedRuns.has(current.owner);
 }

@@ -55,13 +55,14 @@ export function planOf(seed: number, settings: Settings, baseline: Baseline): Pl
     // A crash separates a write from the step that completes it. An embedded member responds in the
     // turn in which it commits, so its faults must start earlier. Services publish their commits.
     after(embedded ? ['request', 'commit'] : ['commit'], named('app-crash')),
-    after([embedded ? 'request' : 'commit'], [lostResponse(resets)]),
+    after([embedded ? 'proposal' : 'commit'], [lostResponse(resets)]),
     // A delay lets the result of a read become stale.
     after(embedded ? ['read', 'proposal'] : ['read'], [...named('app-pause'), lateWrite]),
-    // A partitioned replica loses its write, and a second pause would only cost the replicas their quorum.
-    ...(embedded
-      ? [after(['read'], [longPause]).slice(0, 1), after(['proposal'], [longPause]).slice(0, 1)]
-      : [after(['read', 'proposal'], [lateWrite])]),
+    // Only a pause delays a call to a service. A second one after a read would only cost replicas their quorum.
+    after(['read'], [longPause]).slice(0, 1),
+    after(['service-read'], [longPause]).slice(0, 3),
+    // A partitioned replica loses its write.
+    embedded ? after(['proposal'], [longPause]).slice(0, 1) : after(['read', 'proposal'], [lateWrite]),
     embedded ? after(['request'], storageCrashes) : [],
     planSpread(random, missedHistory(resets), canMissHistory ? 1 + random.below(3) : 0, runMs),
     [

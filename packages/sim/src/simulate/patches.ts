@@ -8,6 +8,12 @@ export const replacements: WeakSet<object> = new WeakSet();
 
 export class Patches {
   readonly #undo: (() => void)[] = [];
+  readonly #appliesTo: (current: CurrentProcess) => boolean;
+
+  /** `appliesTo` selects the processes that {@link replace} affects. Default: all. */
+  constructor(appliesTo: (current: CurrentProcess) => boolean = () => true) {
+    this.#appliesTo = appliesTo;
+  }
 
   define(owner: object, name: string, descriptor: PropertyDescriptor): void {
     const original = Object.getOwnPropertyDescriptor(owner, name);
@@ -31,7 +37,8 @@ export class Patches {
       const original = Reflect.get(owner, name) as (...args: unknown[]) => unknown;
       const method = (...args: never[]): unknown => {
         const current = currentProcess.getStore();
-        return current === undefined ? original.apply(owner, args) : replacement(current, ...args);
+        if (current === undefined || !this.#appliesTo(current)) return original.apply(owner, args);
+        return replacement(current, ...args);
       };
       replacements.add(method);
       this.set(owner, name, method);

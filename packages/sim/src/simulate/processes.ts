@@ -1,5 +1,6 @@
 /** The user's processes in one run: the test's own, the spawned ones, and services. */
 
+import { AsyncResource } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import type { Clock } from '@quorate/base';
 import { escapeControls } from '@quorate/base';
@@ -113,7 +114,6 @@ export class Processes {
       main: async (context) => {
         const own = current!;
         if (!context.id.endsWith('#1')) trace.add(`${name} restarts`);
-        // Awaiting also gives `main` a separate async context, so that its `enterWith` affects no other process.
         const db = await (app instanceof MemberApp ? app.openMember(context) : context.db);
         // The member can crash at a crash point in the turn in which it opens.
         if (!own.process.alive) return;
@@ -155,7 +155,8 @@ export class Processes {
 
   #enter(current: CurrentProcess, run: () => void): void {
     this.lastName = current.name;
-    currentProcess.run(current, run);
+    // In the scheduler's own async scope, an `enterWith` would affect all other processes.
+    new AsyncResource('QuorateProcessEntry').runInAsyncScope(currentProcess.run, currentProcess, current, run);
   }
 
   /**

@@ -6,7 +6,7 @@ import { ClientTriggers } from '../faults/client-triggers.ts';
 import { FaultInjector, type PlannedFault } from '../faults/injector.ts';
 import { EventLivelock } from '../scheduler.ts';
 import { EmbeddedMembers } from './embedded-members.ts';
-import { detectEscapes, type EscapeError } from './escapes.ts';
+import { containEscapes, detectEscapes, EscapeError } from './escapes.ts';
 import type { Baseline } from './fault-kinds.ts';
 import { LivelockDetector, LivelockError, type LivelockLimit, livelockLimit } from './livelocks.ts';
 import type { ProcessContext, RunContext, Settings } from './options.ts';
@@ -98,6 +98,8 @@ export class ScenarioRun {
     } catch (error) {
       failure = { error: error instanceof EventLivelock ? new LivelockError(this.#processes.lastName) : error };
     }
+    if (failure?.error instanceof EscapeError || (this.#isStuck && this.#suspects.length > 0))
+      containEscapes(this.#processes);
     await stopCatching();
     const { awaitedName, interruptedName, outlivedName, resumedName, unpausedName } = this.#promises;
     return {

@@ -83,17 +83,20 @@ export class ServiceNetwork {
       const caller = currentProcess.getStore();
       if (caller === undefined) throw new Error(`${label} was called outside the simulation`);
       const call = { caller, reject, inContext: captureContext() };
-      const publish = (source: EventSource): void => {
-        const text = `a ${label} ${source} of ${caller.name}`;
+      const publish = (source: EventSource): boolean => {
+        const text = `a ${label} ${source === 'service-read' ? 'response' : source} of ${caller.name}`;
         const { listener } = this.#cluster.scheduler.processEvents;
-        if (caller.app !== undefined) listener?.({ source, kind: label, text, process: caller.process });
+        return caller.app !== undefined && listener?.({ source, kind: label, text, process: caller.process }) === true;
       };
       const respond = (settle: (outcome: unknown) => void) => (outcome: unknown) => {
         // Any call may have had an effect.
         publish('commit');
         this.#send(() => {
           publish('response');
-          if (this.#open.delete(call)) caller.process.guard(() => settle(outcome))();
+          if (!this.#open.delete(call)) return;
+          // Any response may become stale. A fault that it triggers comes first.
+          if (publish('service-read')) caller.process.after(0, () => settle(outcome));
+          else caller.process.guard(() => settle(outcome))();
         });
       };
       const deliver = (): void => {

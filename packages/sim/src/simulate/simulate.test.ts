@@ -1,11 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomBytes, randomFillSync, randomUUID, scrypt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { syncBuiltinESMExports } from 'node:module';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect } from 'node:net';
 import { Readable } from 'node:stream';
 import { mock } from 'node:test';
 import timerPromises from 'node:timers/promises';
@@ -55,6 +55,30 @@ describe('virtual time', () => {
     await expect(simulate(options)).rejects.toThrow('simulate cannot run while fake timers are active');
     vi.useRealTimers();
     expect(await simulate(options)).toMatchObject({ seeds: 1 });
+  });
+
+  test('rejects while only nextTick is fake, which would stall the scheduler', async () => {
+    // Vitest cannot fake nextTick in a child process, so the real one gets the mark of a fake.
+    restores.push(() => Reflect.deleteProperty(process.nextTick, 'clock'));
+    Object.assign(process.nextTick, { clock: {} });
+    await expect(simulate({ ...calm, run: () => {} })).rejects.toThrow('while fake timers are active');
+  });
+
+  test('passes a timer to its callback, and keeps the period of an interval iterator', async () => {
+    const run = async (): Promise<void> => {
+      const callback = vi.fn();
+      const timer = setTimeout(callback, 1);
+      const [startMs, ticksMs] = [Date.now(), [] as number[]];
+      for await (const _ of timerPromises.setInterval(400)) {
+        if (ticksMs.push(Date.now() - startMs) === 3) break;
+        await sleep(300);
+      }
+      expect(ticksMs).toEqual([400, 800, 1_200]);
+      expect(callback.mock.contexts[0]).toBe(timer);
+      const aborted = timerPromises.setInterval(400, 0, { signal: AbortSignal.timeout(10) });
+      await expect(aborted.next()).rejects.toMatchObject({ name: 'AbortError' });
+    };
+    await simulate({ ...calm, run });
   });
 
   test('runs although node:test has mocked the timer modules', async () => {
@@ -127,6 +151,41 @@ describe('virtual time', () => {
     expect(message).toContain(`app escaped virtual time: it started ${what}`);
   });
 
+  test.each([
+    ['escaped virtual time', () => readFile(new URL(import.meta.url))],
+    ['used a crypto operation', () => new Promise((resolve) => scrypt('', '', 8, { N: 2 }, resolve))],
+  ])('stops a process that resumes after it %s, and no other code', async (symptom, work) => {
+    const events: unknown[] = [];
+    const server = createServer(({ url }, response) => response.end(String(events.push(url))));
+    restores.push(() => void server.close().closeAllConnections());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const { port } = server.address() as AddressInfo;
+    const realFetch = fetch;
+    const act = (name: string): Promise<unknown>[] => [
+      sleep(1).then(() => events.push(`/${name}/timer`)),
+      fetch(`http://127.0.0.1:${port}/${name}/fetch`),
+      realFetch(`http://127.0.0.1:${port}/${name}/saved`),
+      once(connect(port, '127.0.0.1').end(`GET /${name}/socket HTTP/1.0\r\n\r\n`).resume(), 'close'),
+    ];
+    const test = new EventEmitter();
+    const settled = once(test, 'settled');
+    const main = (): Promise<unknown> => Promise.all([work(), settled]).then(() => test.emit('acted', act('app')));
+    const failure = await failureOf({ ...calm, timeLimitMs: 3_000, run: ({ spawn }) => spawn('app', main) });
+    expect(failure.message).toContain(symptom);
+
+    test.emit('settled');
+    await once(test, 'acted');
+    await Promise.all(act('test'));
+    expect(events.sort()).toEqual(['/test/fetch', '/test/saved', '/test/socket', '/test/timer']);
+  });
+
+  test('reports the real fetch after a mock from an earlier setup has been restored', async () => {
+    await simulate({ ...calm, setup: () => void mock.method(globalThis, 'fetch'), run: () => {} });
+    mock.restoreAll();
+    const { message } = await failureOf({ ...calm, run: () => fetch('data:,').catch(() => {}) });
+    expect(message).toContain('network I/O with fetch');
+  });
+
   test('names the processes that are stuck', async () => {
     const run: SimulateOptions['run'] = ({ spawn }) => spawn('waiter', () => new Promise(() => {}));
     const { message } = await failureOf({ ...calm, timeLimitMs: 5_000, run });
@@ -147,6 +206,7 @@ test('callbacks keep the async context that scheduled them, and a process inheri
   const run = async ({ spawn, service }: RunContext): Promise<void> => {
     const later = service('later', { call: (callback: () => void) => sleep(5).then(callback) });
     await spawn('earlier', () => tenant.enterWith('earlier'));
+    await service('api', { enter: () => tenant.enterWith('service') }).enter();
     await spawn('app', async ({ db }) => {
       note('main')();
       const refreshed = tenant.run('acme', () => {
@@ -728,6 +788,26 @@ describe('a pause', () => {
     });
     return longestMs;
   }
+
+  test.each([
+    ['is extended', 1_000],
+    ['ends when a timer is due', 1],
+  ])('keeps the order of timers if it %s', async (_, secondPauseMs) => {
+    const fired: number[] = [];
+    const timer = (ms: number): Promise<unknown> => sleep(ms).then(() => fired.push(ms));
+    await simulate({
+      ...calm,
+      async run({ spawn, faults }) {
+        const done = spawn('app', () => Promise.all([100, 300, 500, 700].map(timer)));
+        await sleep(50);
+        faults.pause('app', 450);
+        await sleep(150);
+        faults.pause('app', secondPauseMs);
+        await done;
+      },
+    });
+    expect(fired).toEqual([100, 300, 500, 700]);
+  });
 
   test('that is random ends before check', async () => {
     expect(await delayAtCheckMs({ seed: 1, seeds: 4, faults: ['process-pause'] })).toBeLessThanOrEqual(10);

@@ -4,7 +4,7 @@ import { checkArgumentCount, warn } from '@quorate/client/internal';
 import { formatTimeline } from '../cluster/trace.ts';
 import type { PlannedFault } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
-import { EscapeError } from './escapes.ts';
+import { EscapeError, stopTrackingProcesses } from './escapes.ts';
 import { planOf, typeNamesByKind } from './fault-kinds.ts';
 import { LivelockError } from './livelocks.ts';
 import { type FaultKind, type Settings, type SimulateOptions, settingsOf } from './options.ts';
@@ -75,8 +75,7 @@ export async function simulate(
   checkArgumentCount('simulate(options)', extra);
   const settings = settingsOf(options, Object.keys(typeNamesByKind) as FaultKind[]);
   if (currentProcess.getStore() !== undefined) throw new Error('simulate cannot be called inside a simulation');
-  // Tracking the context slows down every promise of the process.
-  const report = previous.then(() => runSeeds(settings)).finally(() => currentProcess.disable());
+  const report = previous.then(() => runSeeds(settings)).finally(stopTrackingProcesses);
   previous = report.catch(() => {});
   return report;
 }

@@ -3,6 +3,7 @@
  * a simulated process is affected; all other code gets the original functions.
  */
 import crypto from 'node:crypto';
+import { EventEmitter, on } from 'node:events';
 import { syncBuiltinESMExports } from 'node:module';
 import { performance } from 'node:perf_hooks';
 import nodeProcess from 'node:process';
@@ -32,7 +33,9 @@ const unmocked = mockable();
 
 /** Throws if a test runner's fake timers have replaced a global that cannot be virtualized again. */
 export function checkGlobals(): void {
-  if (Object.getOwnPropertyDescriptor(Intl.DateTimeFormat.prototype, 'format')?.get !== undefined) return;
+  const hasRealIntl = Object.getOwnPropertyDescriptor(Intl.DateTimeFormat.prototype, 'format')?.get !== undefined;
+  // The scheduler depends on nextTick. The fakes of Jest, Vitest and Sinon refer to their clock.
+  if (hasRealIntl && !('clock' in nodeProcess.nextTick)) return;
   throw new Error(
     'simulate cannot run while fake timers are active, because it installs its own virtual clock; ' +
       'restore the real timers first, for example with vi.useRealTimers() or jest.useRealTimers()',
@@ -49,11 +52,33 @@ export function replacedMocks(): string[] {
 /** Replaces the globals and module exports, and returns a function that restores them. */
 export function virtualizeGlobals(): () => void {
   const patches = new Patches();
+  replaceTimers(patches);
+  replaceClocks(patches);
+  replaceRandomness(patches);
+  // A test runner's console uses real timers and I/O, which must not count as the process's own.
+  for (const name of ['debug', 'dir', 'error', 'info', 'log', 'table', 'trace', 'warn'] as const) {
+    const method: unknown = Reflect.get(console, name);
+    if (typeof method !== 'function') continue;
+    const apply = (log: Callback, _: unknown, args: unknown[]) => outsideProcesses(() => log.apply(console, args));
+    // A proxy keeps the properties of a spy.
+    patches.set(console, name, new Proxy(method as Callback, { apply }));
+  }
+  syncBuiltinESMExports();
+  return () => {
+    patches.restore();
+    syncBuiltinESMExports();
+  };
+}
+
+/** Puts the timers of each simulated process on its clock. The caller must sync the ESM exports. */
+export function replaceTimers(patches: Patches): void {
   const active = new Map<number, VirtualTimer>();
   let timerCount = 0;
   const start = ({ clock }: CurrentProcess, kind: TimerKind, run: Callback, delayMs: number, args: unknown[]) => {
     if (typeof run !== 'function') throw new TypeError('the callback of a timer must be a function');
-    return new VirtualTimer({ clock, kind, id: ++timerCount, active, delayMs, run: keepContext(() => run(...args)) });
+    const fire = keepContext(() => run.apply(timer, args));
+    const timer: VirtualTimer = new VirtualTimer({ clock, kind, id: ++timerCount, active, delayMs, run: fire });
+    return timer;
   };
   const clear = (_: CurrentProcess, timer: unknown): void => active.get(Number(timer))?.close();
   patches.replace(timerPromises.scheduler, {
@@ -63,8 +88,14 @@ export function virtualizeGlobals(): () => void {
   patches.replace(timerPromises, {
     setTimeout: ({ clock }, ms: number, value: unknown, options: TimerOptions) => wait(clock, ms, value, options),
     setImmediate: ({ clock }, value: unknown, options: TimerOptions) => wait(clock, 0, value, options),
-    setInterval: async function* ({ clock }, ms: number, value: unknown, options: TimerOptions) {
-      for (;;) yield await wait(clock, ms, value, options);
+    setInterval: async function* (current, ms: number, value: unknown, options: TimerOptions) {
+      const ticks = new EventEmitter();
+      const timer = start(current, 'interval', () => ticks.emit('tick'), ms, []);
+      try {
+        for await (const _ of on(ticks, 'tick', { signal: options?.signal })) yield value;
+      } finally {
+        timer.close();
+      }
     },
   });
   for (const owner of [globalThis, timers]) {
@@ -81,21 +112,6 @@ export function virtualizeGlobals(): () => void {
       Object.assign(owner[name], { [promisify.custom]: timerPromises[name] });
   }
   patches.replace(AbortSignal, { timeout: timeoutSignal });
-  replaceClocks(patches);
-  replaceRandomness(patches);
-  // A test runner's console uses real timers and I/O, which must not count as the process's own.
-  for (const name of ['debug', 'dir', 'error', 'info', 'log', 'table', 'trace', 'warn'] as const) {
-    const method: unknown = Reflect.get(console, name);
-    if (typeof method !== 'function') continue;
-    const apply = (log: Callback, _: unknown, args: unknown[]) => outsideProcesses(() => log.apply(console, args));
-    // A proxy keeps the properties of a spy.
-    patches.set(console, name, new Proxy(method as Callback, { apply }));
-  }
-  syncBuiltinESMExports();
-  return () => {
-    patches.restore();
-    syncBuiltinESMExports();
-  };
 }
 
 function replaceClocks(patches: Patches): void {
