@@ -4,6 +4,7 @@ import type { PlantedBug } from '../planted-bug.ts';
 const rules = 'packages/fleet/src/seat-rules.ts';
 const origin = 'the design of cluster.voters';
 const deployments = 'the deployment bugs that 0.11.0 fixed';
+const recoveries = 'the design of forced recovery and restore';
 
 export const bugs: readonly PlantedBug[] = [
   {
@@ -77,5 +78,23 @@ export const bugs: readonly PlantedBug[] = [
     file: 'packages/formation/src/peer-locator.ts',
     from: 'runtime.peers.found?.(id, url)',
     to: 'void url',
+  },
+  {
+    id: 'replay-reports-past-epoch',
+    kind: 'safety',
+    origin: recoveries,
+    fault: 'The survivor of a forced recovery reports its old epoch while it replays its log, so its peers reject it.',
+    file: 'packages/server/src/membership/peer-admission.ts',
+    from: 'epochOf([...members.removedIds(), ...unapplied.removedIds])',
+    to: 'members.has(memberId) ? epochOf(members.removedIds()) : unknownEpoch',
+  },
+  {
+    id: 'restore-inferred-from-member-ids',
+    kind: 'liveness',
+    origin: recoveries,
+    fault: 'A fleet takes an earlier one at the same addresses for its restored backup, and stops.',
+    file: 'packages/formation/src/lineage.ts',
+    from: 'return isLater && hasPredecessor(other, own) &&',
+    to: 'return isLater && own.members.some(({ id }) => id !== standaloneMemberId && hasRemoved(other, id)) &&',
   },
 ];

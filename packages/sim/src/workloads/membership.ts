@@ -12,6 +12,7 @@ import type { SimMember } from '../cluster/sim-member.ts';
 import type { MarkReached } from '../cluster/sometimes.ts';
 import { laggingFailover, leaderFaults } from '../faults/compound-faults.ts';
 import { BaseWorkload } from './base-workload.ts';
+import { expectStableEpochs, forceAlone, replayFault } from './replays.ts';
 import type { WorkloadContext, WorkloadType } from './workload.ts';
 
 const { memberAdd, memberPromote, memberRemove, memberUpdate, memberList } = services.cluster.methods;
@@ -22,7 +23,7 @@ export const membershipWorkload: WorkloadType = {
   name: 'membership',
   changesMembers: true,
   sizes: [1, 2, 2, 3, 3, 3, 4],
-  faults: leaderFaults,
+  faults: [...leaderFaults, replayFault],
   settings: (random) => ({ strictReconfigCheck: chance(random, 40), maxLearners: 2 }),
   start: (context) => new Operator(context),
 };
@@ -74,8 +75,10 @@ export class Operator extends BaseWorkload {
   }
 
   async #run(plan: () => Promise<void>): Promise<void> {
-    const { cluster, scheduler } = this.context;
+    const { cluster, scheduler, random } = this.context;
     while (cluster.leader() === undefined) await scheduler.sleep(retryMs);
+    expectStableEpochs(cluster);
+    if (cluster.members.length === 1 && chance(random, 50)) forceAlone(cluster.members[0]!);
     await plan();
     this.#current = undefined;
   }

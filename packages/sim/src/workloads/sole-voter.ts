@@ -7,6 +7,7 @@ import { leaderFaults } from '../faults/compound-faults.ts';
 import { holderFaults } from '../faults/read-lease-faults.ts';
 import { LocalReaders } from './local-reads.ts';
 import { Operator } from './membership.ts';
+import { replayFault } from './replays.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
 export const soleVoterWorkload: WorkloadType = {
@@ -15,7 +16,7 @@ export const soleVoterWorkload: WorkloadType = {
   sizes: [1],
   // It runs the readers of `local-reads` itself, and some seeds give the members read leases.
   excludes: ['local-reads', 'clock-jump'],
-  faults: [...leaderFaults, ...holderFaults],
+  faults: [...leaderFaults, ...holderFaults, replayFault],
   // The strict check would delay each addition by five seconds.
   settings: () => ({ strictReconfigCheck: false, maxLearners: 2 }),
   start,

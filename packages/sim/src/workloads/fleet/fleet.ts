@@ -40,6 +40,8 @@ export class Fleet {
   readonly checks: FleetChecks;
   readonly history: HistoryChecks;
   readonly snapshots: Snapshot[] = [];
+  /** The addresses that replicas have had, oldest first. */
+  readonly usedAddresses: string[] = [];
   /** The application's `cluster` option. */
   readonly options: ClusterOptions & { readonly voters: number; readonly voterGraceMs: number };
   /** The application's shutdown code. */
@@ -63,7 +65,6 @@ export class Fleet {
   readonly #sharedPercent: number;
   /** Whether a new replica can get the address of an earlier one. */
   readonly #reusesAddresses: boolean;
-  readonly #usedAddresses: string[] = [];
   #service: ServiceCheck | undefined;
 
   constructor(context: WorkloadContext, zones: readonly string[] = [], name: 'fleet' | 'clone' = 'fleet') {
@@ -104,7 +105,7 @@ export class Fleet {
 
   /** Returns an address that no replica has, and that is not one of `reserved`. */
   freeAddress(reserved: readonly string[] = []): string {
-    const used = this.#usedAddresses;
+    const used = this.usedAddresses;
     const free = used.filter((one) => !this.site.hosts.some(({ name }) => name === one) && !reserved.includes(one));
     if (this.#reusesAddresses && free.length > 0) return pick(this.random, free);
     // Names sort in no relation to their age.

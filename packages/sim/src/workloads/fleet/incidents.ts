@@ -2,14 +2,13 @@
  * Failures of hosts, zones, disks and releases, from which a fleet must recover without an operator.
  * Each stays in place until the fleet has dealt with it, so its end cannot hide a replica that is stuck.
  */
-import { silentLogger } from '@quorate/base';
 import { ProgressState } from '@quorate/raft';
 import { storeName, walDirectory } from '@quorate/server';
-import { verifyWal } from '@quorate/wal';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
 import type { Volume } from '../../cluster/volume.ts';
 import { corruptRow, crashWithCorruptLog } from '../../faults/data-faults.ts';
 import { namesOf } from '../../faults/network-faults.ts';
+import { hasWholeLog } from '../replays.ts';
 import { deploy } from './deployments.ts';
 import type { Fleet } from './fleet.ts';
 import { votersIn } from './fleet-checks.ts';
@@ -154,8 +153,7 @@ async function corruptQuorum({ cluster, random, options, voters }: Fleet): Promi
 }
 
 async function canReplayLog({ spec: { volume } }: Replica): Promise<boolean> {
-  const { snapshotIndex } = await verifyWal({ disk: volume.disk, directory: walDirectory, logger: silentLogger });
-  return snapshotIndex === 0 && !(await volume.backends.exists('db.damaged'));
+  return (await hasWholeLog(volume)) && !(await volume.backends.exists('db.damaged'));
 }
 
 /** The supervisor restarts the voter before its grace period has expired. */

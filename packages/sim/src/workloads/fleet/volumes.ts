@@ -17,6 +17,7 @@ export const volumeOperations: readonly Operation[] = [
   { name: 'restored volumes', weight: 10, needsHealth: true, run: restoreSubset },
   { name: 'restored volumes under faults', weight: 3, run: restoreSubset },
   { name: 'a clone', weight: 4, needsHealth: true, run: runClone },
+  { name: 'the leftovers of an earlier fleet', weight: 3, needsHealth: true, run: startLeftovers },
   { name: 'a recovery from one voter', weight: 4, needsHealth: true, run: recoverFromOneVoter },
   { name: 'an abandoned recovery', weight: 3, needsHealth: true, run: abandonRecovery },
 ];
@@ -98,14 +99,9 @@ async function restoreSubset(fleet: Fleet): Promise<void> {
 async function runClone(fleet: Fleet): Promise<void> {
   const { cluster, random, snapshots, options } = fleet;
   await age(fleet);
-  const { config, scheduler, trace } = cluster;
-  const own = new SimCluster({ seed: random.below(2 ** 30), size: options.voters, config, neighbor: cluster });
-  const injector = new FaultInjector(own);
-  const clone = new Fleet({ ...fleet.context, cluster: own, injector }, fleet.zones, 'clone');
-  injector.heal();
+  const { scheduler, trace } = cluster;
+  const clone = neighborOf(fleet);
   clone.site.ports = fleet.site.ports;
-  clone.site.setMessageFaults(noMessageFaults);
-  fork(clone, 'all');
   expectIsolation(fleet);
   const sources = new Map(shuffled(random, snapshots).map(({ of, copy }) => [of, copy]));
   for (const source of subsetOf(fleet, [...sources.values()]).slice(0, options.voters + 1)) {
@@ -121,6 +117,49 @@ async function runClone(fleet: Fleet): Promise<void> {
   await Promise.all([operate(), deploy(fleet).then(() => fleet.expectService('next to a clone'))]);
   clone.site.stop();
   await Promise.all(clone.replicas.map((replica) => clone.stop(replica, { leaves: false })));
+}
+
+/**
+ * Gives the fleet a predecessor at its first addresses, and so with the same member IDs, which was recovered by force
+ * and decommissioned. Any of its voters then start where `join` leads. The fleet keeps all its checks, so it must not stop.
+ */
+async function startLeftovers(fleet: Fleet): Promise<void> {
+  const { cluster, random, options, listed } = fleet;
+  const earlier = neighborOf(fleet);
+  const { network } = earlier.cluster;
+  const stopAll = () => Promise.all(earlier.replicas.map((replica) => earlier.stop(replica, { leaves: false })));
+  // Its past runs on a wire of its own.
+  network.neighbor = cluster.network.neighbor = undefined;
+  const initial = fleet.usedAddresses.slice(0, options.voters).map((address) => earlier.create({ address }));
+  await earlier.ready(initial);
+  await stopAll();
+  const survivor = pick(random, initial);
+  await forceNewCluster(earlier, survivor);
+  const recovered = initial.map((one) => earlier.create(one === survivor ? { volume: one.spec.volume } : {}));
+  await settled(earlier);
+  await stopAll();
+
+  [network.neighbor, cluster.network.neighbor] = [cluster.network, network];
+  earlier.site.ports = fleet.site.ports;
+  const leftovers = subsetOf(fleet, recovered).map(({ spec }) => earlier.create(spec));
+  fleet.listed = () => [...listed(), ...leftovers];
+  await cluster.scheduler.sleep(12_000);
+  await fleet.expectService('next to the leftovers of an earlier fleet');
+  fleet.listed = listed;
+  earlier.site.stop();
+  await stopAll();
+}
+
+/** Returns an empty fleet on the same wire, without faults, whose history may fork. */
+function neighborOf({ cluster, context, random, options, zones }: Fleet): Fleet {
+  const { config } = cluster;
+  const own = new SimCluster({ seed: random.below(2 ** 30), size: options.voters, config, neighbor: cluster });
+  const injector = new FaultInjector(own);
+  const neighbor = new Fleet({ ...context, cluster: own, injector }, zones, 'clone');
+  injector.heal();
+  neighbor.site.setMessageFaults(noMessageFaults);
+  fork(neighbor, 'all');
+  return neighbor;
 }
 
 /** Follows the manual, except that the operator cannot keep the lost hosts from returning. */
