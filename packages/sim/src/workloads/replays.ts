@@ -1,6 +1,6 @@
 /** Makes members apply their whole log again, and checks that they do not describe a past state while they do. */
-import { type MemberId, silentLogger } from '@quorate/base';
-import { isEarlierEpoch, storeName, unknownEpoch, walDirectory } from '@quorate/server';
+import { silentLogger } from '@quorate/base';
+import { storeName, unknownEpoch, walDirectory } from '@quorate/server';
 import { verifyWal } from '@quorate/wal';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimMember } from '../cluster/sim-member.ts';
@@ -37,19 +37,19 @@ export function forceAlone(member: SimMember): void {
 }
 
 /**
- * Requires that no member reports a lower epoch than before. It checks between entries, because applying them takes no
- * virtual time, so that a peer would rarely see such a state.
+ * Requires that each process of a member reports only one epoch. It checks between entries, because applying them takes
+ * no virtual time, so that a peer would rarely see such a state.
  */
 export function expectStableEpochs(cluster: SimCluster): void {
-  const highest = new Map<MemberId, number>();
+  const reported = new WeakMap<object, number>();
   const { onCrashPoint, network, scheduler } = cluster;
   cluster.onCrashPoint = (host, name) => {
     onCrashPoint?.(host, name);
     const endpoint = name === 'applyBeforeEntry' && network.liveEndpoints().find(({ home }) => home === host.url);
     if (!endpoint) return;
-    const { memberId } = endpoint.identity;
-    const [epoch = unknownEpoch, before = unknownEpoch] = [endpoint.handler.epoch?.(), highest.get(memberId)];
-    if (isEarlierEpoch(epoch, before)) scheduler.report(`${host.name} reports epoch ${epoch} after ${before}`);
-    highest.set(memberId, Math.max(epoch, before));
+    const epoch = endpoint.handler.epoch?.() ?? unknownEpoch;
+    const before = reported.get(endpoint.handler) || epoch;
+    if (epoch !== before) scheduler.report(`${host.name} reports epoch ${epoch} after ${before}`);
+    reported.set(endpoint.handler, epoch);
   };
 }
