@@ -222,9 +222,9 @@ describe('a retry with a short backoff', () => {
     expect(await attemptsOf(1, {})).toEqual(['process 0 after 0 s', 'process 0 after 0 s']);
   });
 
-  test('waits once for a crashed process', async () => {
+  test('waits at most two seconds per retry for a crashed process', async () => {
     const attempts = await attemptsOf(1, { attempts: 3 }, true);
-    expect(attempts).toEqual(['process 0 after 0 s', 'process 0 after 2 s', 'process 0 after 2 s']);
+    expect(attempts).toEqual(['process 0 after 0 s', 'process 0 after 2 s', 'process 0 after 4 s']);
   });
 });
 

@@ -137,9 +137,7 @@ export class Participant implements GroupMember {
         return result;
       } finally {
         this.#runningCount--;
-        // By a later attempt, the other processes have had time to start their workers.
-        if (hasFailed && job.attempt === 1 && this.#hasPeers && this.#worker !== undefined)
-          this.#handoff.begin(this.#worker, job.token);
+        if (hasFailed && this.#hasPeers && this.#worker !== undefined) this.#handoff.begin(this.#worker, job.token);
       }
     };
     return queue.work(handler, {
