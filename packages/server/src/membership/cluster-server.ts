@@ -107,9 +107,10 @@ export class ClusterServer {
     const { id, members } = await this.#changes.proposeInTurn(() => this.#checkAdd(peerUrls, isLearner));
     if (config.embedded === 'standalone' && !isLearner) {
       (runtime.startNotices ?? runtime.logger).warn('added a voter, but this member does not listen for peers', {
+        peerUrls: members.find((member) => member.id === this.#options.memberId)?.peerURLs.join(),
         advice:
-          'it has no quorum until you reopen it with the cluster option and start the new member; to undo the change, ' +
-          'start kvd once on its data directory with --force-new-cluster',
+          'it has no quorum until you reopen it with the cluster option on that peer URL, and start the new member; ' +
+          'to undo the change, start kvd once on its data directory with --force-new-cluster',
       });
     }
     const member = Member.create({ id, peerURLs: peerUrls, isLearner });
