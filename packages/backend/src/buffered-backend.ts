@@ -438,8 +438,8 @@ class OwnedView implements BackendView, ViewCost {
     this.#onClose = onClose;
   }
 
-  get hasFileGrown(): boolean {
-    return this.engine.sizeBytes() > this.#openedAtSizeBytes;
+  get grownBytes(): number {
+    return Math.max(this.engine.sizeBytes() - this.#openedAtSizeBytes, 0);
   }
 
   range(bucket: Bucket, range: RowRange): Row[] {

@@ -11,14 +11,16 @@ import { endangersDisk, ViewCanceledError } from './view-limit.ts';
 const mebibyte = 1024 ** 2;
 
 test.each([
-  { written: 900, hasFileGrown: true, unused: 900, free: 1_000, endangers: false },
-  { written: 10, hasFileGrown: true, unused: 1_000, free: 900, endangers: true },
-  { written: 50_000, hasFileGrown: true, unused: 50_000, free: 4_000, endangers: false },
-  { written: 10, hasFileGrown: false, unused: 2_000, free: 100, endangers: false },
-  { written: 1_100, hasFileGrown: false, unused: 2_000, free: 100, endangers: true },
-  { written: 1_000, hasFileGrown: true, unused: 1, free: 100, endangers: false },
-])('judges a view by the MiB that it holds and leaves: %o', ({ written, hasFileGrown, unused, free, endangers }) => {
-  const cost = { writtenBytes: written * mebibyte, hasFileGrown };
+  { written: 900, grown: 900, unused: 900, free: 1_000, endangers: false },
+  { written: 10, grown: 1_000, unused: 1_000, free: 900, endangers: true },
+  { written: 10, grown: 1, unused: 1_000, free: 900, endangers: false },
+  { written: 10, grown: 1, unused: 1_000, free: 200, endangers: true },
+  { written: 50_000, grown: 50_000, unused: 50_000, free: 4_000, endangers: false },
+  { written: 10, grown: 0, unused: 2_000, free: 100, endangers: false },
+  { written: 1_100, grown: 0, unused: 2_000, free: 100, endangers: true },
+  { written: 1_000, grown: 1_000, unused: 1, free: 100, endangers: false },
+])('judges a view by the MiB that it holds and leaves: %o', ({ written, grown, unused, free, endangers }) => {
+  const cost = { writtenBytes: written * mebibyte, grownBytes: grown * mebibyte };
   expect(endangersDisk(cost, unused * mebibyte, free * mebibyte)).toBe(endangers);
 });
 

@@ -27,6 +27,8 @@ export class TooManyViewsError extends Error {
 
 /** No view is canceled while this much space is left, which is enough for the WAL. */
 const reserveBytesMax = 3 * 1024 ** 3;
+/** Once the file grows, this much stays free whatever a view holds, so that retries cannot fill the disk step by step. */
+const floorBytesMax = 256 * 1024 ** 2;
 
 /** The view was closed to keep the disk from filling up. The store is intact, and the caller can retry. */
 export class ViewCanceledError extends Error {
@@ -42,21 +44,20 @@ export class ViewCanceledError extends Error {
 /** What has happened to a store since a view was opened. */
 export interface ViewCost {
   readonly writtenBytes: number;
-  readonly hasFileGrown: boolean;
+  /** How much the file has grown. */
+  readonly grownBytes: number;
 }
 
 /**
  * Returns whether a view endangers the disk: it holds more space than writes have left, and that
  * is less than 3 GiB. `unusedBytes` are the free pages of the file, whether reusable or not.
  */
-export function endangersDisk(
-  { writtenBytes, hasFileGrown }: ViewCost,
-  unusedBytes: number,
-  freeBytes: number,
-): boolean {
-  // The file grows only once no page is reusable. The estimate until then keeps retries from growing it further.
-  const heldBytes = hasFileGrown ? unusedBytes : Math.min(writtenBytes, unusedBytes);
-  return freeBytes + unusedBytes - heldBytes < Math.min(heldBytes, reserveBytesMax);
+export function endangersDisk({ writtenBytes, grownBytes }: ViewCost, unusedBytes: number, freeBytes: number): boolean {
+  const heldBytes = Math.min(Math.max(writtenBytes, grownBytes), unusedBytes);
+  const reserveBytes = Math.min(heldBytes, reserveBytesMax);
+  if (grownBytes === 0) return freeBytes + unusedBytes - heldBytes < reserveBytes;
+  // The remaining free pages are held or too scattered, so writes depend on the disk alone.
+  return freeBytes < Math.max(reserveBytes, Math.min(unusedBytes / 2, floorBytesMax));
 }
 
 /** Throws TooManyViewsError if `open` views have reached the limit for `user`. */

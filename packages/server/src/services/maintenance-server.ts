@@ -3,6 +3,7 @@
  * snapshot backups.
  */
 
+import { ViewCanceledError } from '@quorate/backend';
 import { type Histogram, noMember, type Problem } from '@quorate/base';
 import {
   type AlarmRequest,
@@ -148,7 +149,9 @@ export class MaintenanceServer {
   /** Returns a checksum of the entire backend. */
   async hash(call: ServerCall): Promise<HashResponse> {
     const found = await this.#hashes.run('store', call, (checkCanceled) =>
-      this.#hash.run(this.#options.live.state.backend, checkCanceled),
+      this.#hash.run(this.#options.live.state.backend, checkCanceled).catch((error: unknown) => {
+        throw error instanceof ViewCanceledError ? new StatusError(Status.RESOURCE_EXHAUSTED, error.message) : error;
+      }),
     );
     return HashResponse.create({ header: this.#header(), hash: found });
   }
