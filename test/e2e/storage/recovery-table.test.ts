@@ -191,7 +191,7 @@ test.concurrent(
 );
 
 test.concurrent(
-  'a member whose only peer is a learner is not standalone',
+  'without its WAL, a member of a cluster with one voter and a learner gets both procedures',
   async (context) => {
     const cluster = await KvdCluster.create(1, []);
     context.onTestFinished(() => cluster.close());
@@ -212,7 +212,7 @@ test.concurrent(
     ]);
     await host.stop();
     rmSync(join(member.options.directory, 'wal'), { recursive: true });
-    context.expect(await host.start([])).toContain('Replace the member');
+    context.expect(await host.start([])).toMatch(/"Restore the store".*"Replace the member"\. The only voter/);
   },
   limitMs,
 );

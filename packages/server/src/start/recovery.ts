@@ -6,6 +6,7 @@ import { readConsistentIndex } from '@quorate/apply';
 import { buckets } from '@quorate/backend';
 import { CorruptionError, nextTurn } from '@quorate/base';
 import { verifyChecksum } from '@quorate/mvcc';
+import type { ConfState } from '@quorate/proto';
 import { verifyWal } from '@quorate/wal';
 import { hasCorruptionMarker, isStoreCorruption } from '../common/corruption-marker.ts';
 import { dataFaultOf, recoveryGuide, StaleDataError, withAdvice } from '../common/data-faults.ts';
@@ -40,6 +41,8 @@ export type MemberKind = 'a standalone member' | 'a kvd member of a cluster' | '
 const unverifiedAdvice =
   '. The store cannot show whether the WAL has lost its end, so in a cluster, first wait until the other members have a leader';
 
+const soleVoterAdvice = 'The only voter of a cluster cannot be replaced, so it follows the first procedure';
+
 /** Rows verified per event loop iteration, since an embedded member shares the loop. */
 const rowsPerTurn = 100;
 
@@ -62,6 +65,7 @@ export async function withProcedure(error: unknown, config: MemberConfig, runtim
   const kinds: MemberKind[] = isStandalone === false ? [] : ['a standalone member'];
   if (isStandalone !== true) kinds.push(inCluster);
   const procedures = kinds.map((kind) => `For ${kind}, the procedure is "${chooseProcedure(diagnosis, kind)}"`);
+  if (store === 'intact' && isStandalone === undefined) procedures.push(soleVoterAdvice);
   const doubt = wal === 'corrupt or missing' || isWalVerified ? '' : unverifiedAdvice;
   const advice = `the store is ${store}, and the WAL is ${wal}${doubt}. ${procedures.join('. ')}: ${recoveryGuide}`;
   if (fault.error instanceof CorruptionError) return withAdvice(fault.error, advice);
@@ -74,9 +78,12 @@ export async function diagnose(error: Error, runtime: Runtime): Promise<Diagnosi
   const bad = 'corrupt or missing';
   const unknown = { store: bad, wal: bad, isWalVerified: false, isStandalone: undefined } as const;
   if (!isStoreCorruption(error)) {
-    const memberCount = await verifyStore(runtime).catch(ignoreCorruption);
-    if (memberCount === undefined) return unknown;
-    return { ...unknown, store: 'intact', isStandalone: memberCount === 0 ? undefined : memberCount === 1 };
+    const members = await verifyStore(runtime).catch(ignoreCorruption);
+    if (members === undefined) return unknown;
+    const { voters, learners } = members;
+    // Only the WAL says whether this member is the sole voter or one of its learners.
+    const isUnknown = voters.length === 0 || (voters.length === 1 && learners.length > 0);
+    return { ...unknown, store: 'intact', isStandalone: isUnknown ? undefined : voters.length === 1 };
   }
   const storedIndex = await storedIndexOf(runtime);
   const bounds = { committedAtLeast: storedIndex ?? 0 };
@@ -88,8 +95,8 @@ export async function diagnose(error: Error, runtime: Runtime): Promise<Diagnosi
   return { store: bad, wal, isWalVerified, isStandalone: isOnlyMember(log) && (isWalVerified || undefined) };
 }
 
-/** Verifies every row. Resolves with the number of members, or undefined if the store is missing or marked as corrupt. */
-async function verifyStore({ backends, checksum, clock, disk }: Runtime): Promise<number | undefined> {
+/** Verifies every row. Resolves with the members, or undefined if the store is missing or marked as corrupt. */
+async function verifyStore({ backends, checksum, clock, disk }: Runtime): Promise<ConfState | undefined> {
   if (!(await backends.exists(storeName)) || (await hasCorruptionMarker(disk))) return undefined;
   const store = await backends.open(storeName);
   try {
@@ -99,8 +106,7 @@ async function verifyStore({ backends, checksum, clock, disk }: Runtime): Promis
       if (rows.length < rowsPerTurn) break;
       from = `${rows.at(-1)!.key}\0`;
     }
-    const { voters, learners } = readConsistentIndex(store).confState;
-    return voters.length + learners.length;
+    return readConsistentIndex(store).confState;
   } finally {
     await store.close();
   }
