@@ -3,6 +3,7 @@ import { createHook } from 'node:async_hooks';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { syncBuiltinESMExports } from 'node:module';
 import { Socket } from 'node:net';
+import timerPromises from 'node:timers/promises';
 import type { Scheduler } from '../scheduler.ts';
 import { Patches, replacements } from './patches.ts';
 import { type CurrentProcess, currentProcess } from './process-context.ts';
@@ -37,7 +38,8 @@ export class EscapeError extends Error {
   constructor(name: string, what: string) {
     super(
       `${name} escaped virtual time: it started ${what}. Replace that with an in-memory fake, or move it out ` +
-        'of simulate(). Use the given db instead of a new Client.',
+        'of simulate(). Use the given db instead of a new Client. Later tests that share a module or a connection ' +
+        'pool with this process may hang.',
     );
     this.name = 'EscapeError';
     this.#summary = `${name} used ${what}`;
@@ -110,7 +112,7 @@ export function containEscapes(owner: object): void {
   // Restoring a mock may have removed the guards of an earlier escape.
   if (!isFetchMocked() && !replacements.has(globalThis.fetch))
     patches.replace(globalThis, { fetch: () => new Promise(() => {}) });
-  if (!replacements.has(globalThis.setTimeout)) replaceTimers(patches);
+  if (![globalThis, timerPromises].every(({ setTimeout }) => replacements.has(setTimeout))) replaceTimers(patches);
   syncBuiltinESMExports();
   if (hasContainedRuns) return;
   hasContainedRuns = true;

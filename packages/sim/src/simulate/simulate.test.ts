@@ -81,6 +81,28 @@ describe('virtual time', () => {
     await simulate({ ...calm, run });
   });
 
+  test.each(['crash', 'pause'] as const)(
+    'an aborted interval does not resume its process during a %s',
+    async (fault) => {
+      const run: SimulateOptions<void>['run'] = async ({ spawn, faults }) => {
+        const stop = new AbortController();
+        const onExit = vi.fn();
+        let startCount = 0;
+        const done = spawn('worker', async () => {
+          if (++startCount > 1) return;
+          await timerPromises.setInterval(60_000, 0, { signal: stop.signal }).next().catch(onExit);
+        });
+        await sleep(1_000);
+        faults[fault]('worker', 5_000);
+        stop.abort();
+        await sleep(1_000);
+        expect(onExit).not.toHaveBeenCalled();
+        await done;
+      };
+      await simulate({ ...calm, run });
+    },
+  );
+
   test('runs although node:test has mocked the timer modules', async () => {
     restores.push(() => {
       mock.timers.reset();

@@ -91,9 +91,16 @@ export function replaceTimers(patches: Patches): void {
     setInterval: async function* (current, ms: number, value: unknown, options: TimerOptions) {
       const ticks = new EventEmitter();
       const timer = start(current, 'interval', () => ticks.emit('tick'), ms, []);
+      const signal = options?.signal;
+      const stop = new AbortController();
+      // The native promises of `on` would let another process resume a crashed or paused one.
+      const abort = current.process.guard(() => stop.abort(signal?.reason));
+      if (signal?.aborted === true) stop.abort(signal.reason);
+      signal?.addEventListener('abort', abort);
       try {
-        for await (const _ of on(ticks, 'tick', { signal: options?.signal })) yield value;
+        for await (const _ of on(ticks, 'tick', { signal: stop.signal })) yield value;
       } finally {
+        signal?.removeEventListener('abort', abort);
         timer.close();
       }
     },
