@@ -222,6 +222,23 @@ describe('a retry with a short backoff', () => {
     expect(await attemptsOf(1, {})).toEqual(['process 0 after 0 s', 'process 0 after 0 s']);
   });
 
+  test('does not delay the next run if a handler fails after its run has timed out', async () => {
+    const { cluster, clock, db, start } = setUp();
+    await db.kv.put('queue/schedule:report/process/crashed', '{}');
+    let runCount = 0;
+    const { report } = start({ ...nightly, attempts: 1, attemptTimeoutMs: 100, onFailed() {} }, async () => {
+      runCount++;
+      await cluster.sleep(300);
+      throw new Error('late');
+    });
+    await clock.run(1_000);
+    for (let run = 0; run < 2; run++) {
+      await cluster.settle(report.runNow());
+      await clock.run(500);
+    }
+    expect(runCount).toBe(2);
+  });
+
   test('waits at most two seconds per retry for a crashed process', async () => {
     const attempts = await attemptsOf(1, { attempts: 3 }, true);
     expect(attempts).toEqual(['process 0 after 0 s', 'process 0 after 2 s', 'process 0 after 4 s']);

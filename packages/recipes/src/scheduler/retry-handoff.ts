@@ -13,6 +13,8 @@ const pauseMaxMs = 2_000;
 export class RetryHandoff {
   readonly #context: ScheduleContext;
   #pause: { readonly worker: Worker<DueTime>; readonly token: number; readonly timer: Timer } | undefined;
+  /** The revision of the latest claim or deletion of a job. */
+  #latestRevision = 0;
 
   constructor(context: ScheduleContext) {
     this.#context = context;
@@ -20,6 +22,8 @@ export class RetryHandoff {
 
   /** Call it before the failure is recorded. `token` is that of the failed attempt. */
   begin(worker: Worker<DueTime>, token: number): void {
+    // A handler that has timed out can return after its job was retried or deleted.
+    if (this.#latestRevision > token) return;
     this.end();
     worker.pause();
     this.#pause = { worker, token, timer: this.#context.db.clock.after(pauseMaxMs, () => this.end()) };
@@ -27,9 +31,10 @@ export class RetryHandoff {
 
   /** Ends the pause when the retry is claimed or the job is gone. */
   onChange({ type, kv }: WatchEvent): void {
-    if (this.#pause === undefined || kv.modRevision <= this.#pause.token) return;
     const list = this.#context.keys.list(type === EventType.DELETE ? 'job' : 'active');
-    if (kv.key.toString().startsWith(list)) this.end();
+    if (!kv.key.toString().startsWith(list)) return;
+    this.#latestRevision = kv.modRevision;
+    if (this.#pause !== undefined && kv.modRevision > this.#pause.token) this.end();
   }
 
   end(): void {
