@@ -1,9 +1,10 @@
+import { KvError } from '@quorate/proto';
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { Session } from '../locks/session.ts';
 import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
 import { warningsOf } from '../testing/warnings.ts';
-import { warnOfMilliseconds } from './ttl-leases.ts';
+import { warnOfMilliseconds, withTtlLeases } from './ttl-leases.ts';
 
 /** Expiry time by lease id. */
 function endsOf(cluster: MiniCluster): Map<bigint, number> {
@@ -56,6 +57,17 @@ test('replaces a shared lease that was revoked', async () => {
   await client.text.put('k/12', 'v', { ttl: 600 });
   expect(await client.text.get('k/12')).toBe('v');
   expect(await leaseOf(client, 'k/12')).not.toBe(shared);
+});
+
+test('stops sharing a lease after a denied write, because it may hold a key that is now forbidden', async () => {
+  const client = new MiniCluster().client();
+  for (let i = 0; i < 12; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
+  const denied = new KvError('permissionDenied');
+  const write = vi.fn(() => Promise.reject(denied));
+  await expect(withTtlLeases(client, new Set([600]), {}, write)).rejects.toBe(denied);
+  expect(write).toHaveBeenCalledOnce();
+  await client.text.put('k/12', 'v', { ttl: 600 });
+  expect(await leaseOf(client, 'k/12')).not.toBe(await leaseOf(client, 'k/11'));
 });
 
 test('concurrent puts share a pending grant, and aborting one does not affect the others', async () => {

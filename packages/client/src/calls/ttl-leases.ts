@@ -182,8 +182,10 @@ export async function withTtlLeases(
       if (isDefiniteFailure(error) && call.retry !== 'always') isUsed = false;
       // A shared lease may have been revoked by another client, or lost when the cluster was wiped.
       const old = [...taken.values()].filter(({ keyCount }) => keyCount > 1);
+      // It may also hold a key that the user can no longer write. A retry would repeat a forbidden write indefinitely.
+      const isDenied = error instanceof KvError && error.code === 'permissionDenied';
+      if (isDenied || isLeaseNotFound(error)) for (const lease of old) space.lease.shared.forget(lease);
       if (old.length === 0 || !isLeaseNotFound(error)) throw error;
-      for (const lease of old) space.lease.shared.forget(lease);
     } finally {
       if (!isUsed) for (const lease of taken.values()) await revokeUnused(space, lease, call);
     }
