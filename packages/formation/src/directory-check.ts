@@ -2,7 +2,7 @@
 
 import { memberOf, membershipChangeOf } from '@quorate/apply';
 import { randomId } from '@quorate/base';
-import { BootstrapPeer, type Entry, EntryType, PeerMember } from '@quorate/proto';
+import { BootstrapPeer, EntryType, PeerMember } from '@quorate/proto';
 import {
   type Consensus,
   epochOf,
@@ -72,14 +72,13 @@ export async function checkMemberDirectory(
   const { identity, appliedIndex } = stored;
   const own = latestLineage(stored);
   const seat = await readSeatFile(runtime.disk, identity);
-  const pending = isSoleVoter(own) ? pendingEpochEntry(stored.entries) : undefined;
+  const isRecoveryPending = isSoleVoter(own) && pendingEpochEntry(stored.entries) !== undefined;
   const directory = {
     kind: 'member',
     ...own,
     divergence: seat?.divergence,
-    isRecoveryPending: pending !== undefined,
-    // A restore may start once the old voters are stopped.
-    isAbandoned: seat?.hasYielded === true && pending !== undefined && !isWrittenByRestore(pending, stored.entries),
+    isRecoveryPending,
+    isAbandoned: seat?.hasYielded === true && isRecoveryPending,
     isSupersededByRestore: seat?.isSupersededByRestore === true,
     stored: { members: stored.members.map(memberOf), appliedIndex },
   } as const;
@@ -109,11 +108,6 @@ export function checkRunningMember(
   );
   const error = errorOf(decision);
   if (error !== undefined) runtime.onFatal(error);
-}
-
-/** A restore appends another entry in the same term. After a forced recovery, the next entry is a new leader's. */
-function isWrittenByRestore(epochEntry: Entry, entries: readonly Entry[]): boolean {
-  return entries.some(({ index, term }) => index === epochEntry.index + 1 && term === epochEntry.term);
 }
 
 function errorOf(decision: StartDecision): StartError | undefined {

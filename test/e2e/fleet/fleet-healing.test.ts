@@ -117,10 +117,10 @@ test('voters that return after a forced recovery stop, keep their data and join 
   for (const i of [0, 1]) expect(fleet.setAside(i)).toEqual([expect.stringMatching(/Z-diverged$/)]);
 });
 
-test('a restore that has yielded to the old voters starts once they are stopped', async () => {
+test('a restore refuses to start next to the old voters, and starts once they are stopped', async () => {
   const fleet = await fleetOf(4);
   const kvctl = (...args: string[]): Promise<unknown> => promisify(execFile)(process.execPath, [kvctlProgram, ...args]);
-  // A fleet that has grown from a standalone store has the cluster ID of its restore.
+  // A fleet that has grown from a standalone store has the default cluster ID, but its restore has another.
   await (await open({ dataDir: fleet.dataDir(0), logger: silent })).close();
   const [first] = await startAll(fleet, [0, 1, 2], { cluster: { join: fleet.urls.slice(0, 3) } });
   await fleet.settled(3);
@@ -136,13 +136,13 @@ test('a restore that has yielded to the old voters starts once they are stopped'
 
   await expect(fleet.start(0)).rejects.toThrow('lead to another cluster');
   await Promise.all([1, 2, 3].map((i) => fleet.stop(i)));
-  // Once it has run in a fleet, it yields as a forced recovery does.
+  // It still refuses once it has run in a fleet.
   const restored = await fleet.start(0);
   const listedUrls = async (): Promise<unknown> => (await restored.cluster.memberList()).members[0]!.peerURLs;
   await vi.waitFor(async () => expect(await listedUrls()).toEqual([fleet.urls[0]]), eventually);
   await fleet.stop(0);
   await startAll(fleet, [1, 2, 3]);
-  await expect(fleet.start(0)).rejects.toThrow('"Abandon a recovery, or insist on it"');
+  await expect(fleet.start(0)).rejects.toThrow('lead to another cluster');
   await Promise.all([1, 2, 3].map((i) => fleet.stop(i)));
   expect(await (await fleet.start(0)).text.get('order')).toBe('open');
 });

@@ -123,6 +123,15 @@ describe('restored directory', { timeout: 60_000 }, () => {
     expect(MembershipStore.open(store).removedIds()).toContain(predecessorMarker(fleetId, 77n));
   });
 
+  test('gives each restore that starts an epoch its own cluster ID', async () => {
+    const backup = await backupOf(await oldStore());
+    const idAt = async (wallMs: number): Promise<bigint> => {
+      const clock = Object.assign(new ManualClock(), { wallMs: () => wallMs });
+      return (await restore(backup, { members: members.slice(1), clock })).clusterId;
+    };
+    expect(await idAt(1e12)).not.toBe(await idAt(1e12 + 1_000));
+  });
+
   test('keeps the minimum kvd version of the old cluster', async () => {
     const old = await storeWithoutUsers();
     MembershipStore.open(old).setClusterVersion(withNeeded('3.6.0', '0.2.0'));

@@ -12,8 +12,8 @@
  * | index and term | kept, so that all members restored from one file start at the same position |
  *
  * A single member also starts an epoch in which the old members are removed, so that it supersedes
- * a fleet that it came from (docs/internals/recovery.md). Several members do not, because the epoch
- * depends on the clock, and their stores must be identical.
+ * a fleet that it came from (docs/internals/recovery.md). The epoch is part of its cluster ID. Several
+ * members start none, because the epoch depends on the clock, and their stores must be identical.
  *
  * The result looks like a member that compacted its log at the backup's index, and starts like one.
  * Everything is durable when {@link restoreBackup} resolves.
@@ -137,12 +137,13 @@ export async function bootstrapMember(
   const ids = new Map(
     options.members.map(({ name, peerUrls }) => [name, computeMemberId(peerUrls, options.clusterToken)]),
   );
-  const clusterId = computeClusterId([...ids.values(), ...origin]);
   const memberId = ids.get(options.name)!;
   const { memberIds, fleetId } = predecessor;
   const superseded = ids.size === 1 ? memberIds.filter((id) => id !== memberId) : [];
   const markers = fleetId === undefined ? [] : superseded.map((id) => predecessorMarker(fleetId, id));
   const epoch = superseded.length === 0 ? undefined : nextEpoch(unknownEpoch, options.clock.wallMs());
+  // With one cluster ID, two restores would take each other for a forced recovery.
+  const clusterId = computeClusterId([...ids.values(), ...origin, ...(epoch === undefined ? [] : [BigInt(epoch)])]);
   if (epoch !== undefined) markRemoved(store, [...superseded, ...markers, epochMarker(epoch)]);
   const index = addInitialMembers(store, options.members, ids);
   await store.commit().durable;
