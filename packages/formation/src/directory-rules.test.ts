@@ -49,6 +49,12 @@ function decide(own: Lineage, given: StartSettings, neighbors: Partial<Neighbors
 
 const secondCluster = /lead to another cluster/;
 
+test('a pending restore with one seat is rejected next to another cluster, but a member that has served is not', () => {
+  const neighbors = { running: [running()] };
+  expect(decide({ ...soleVoter, isRecoveryPending: true }, fleet(1n, 1), neighbors)).toMatch(secondCluster);
+  expect(decide(soleVoter, fleet(1n, 1), neighbors)).toBe('start');
+});
+
 describe('a standalone store that joins a fleet', () => {
   const client = (clusterId: bigint): BootstrapState =>
     BootstrapState.create({ clusterId, own: BootstrapPeer.create({ peerUrls: [urlOf(9n)] }) });

@@ -143,7 +143,7 @@ export function descendsFrom(
   return remaining.length > 0 || (known.epoch !== unknownEpoch && removed.some(({ id }) => id !== standaloneMemberId));
 }
 
-/** Whether `other` is a cluster of its own that was restored from a backup of `own`, after the last recovery of `own`. */
+/** Whether `other` is a separate cluster that was restored from a backup of `own`, after the last recovery of `own`. */
 export function isRestoreOf(other: Lineage, own: Lineage): boolean {
   const isLater = isEarlierEpoch(own.epoch ?? unknownEpoch, other.epoch ?? unknownEpoch);
   return isLater && hasPredecessor(other, own) && isForeign(own, other);

@@ -21,7 +21,9 @@ export type StartSettings = Pick<
  */
 export function isUnexpectedlyAlone(own: Lineage, settings: StartSettings): boolean {
   if (!isSoleVoter(own)) return false;
-  if (isFleet(settings)) return isStandalone(own) || settings.discovery!.fleet!.voters > 1;
+  // A pending restore may have been started next to the fleet that it came from, even one with a single seat.
+  if (isFleet(settings))
+    return isStandalone(own) || own.isRecoveryPending === true || settings.discovery!.fleet!.voters > 1;
   if (settings.embedded === undefined) return false;
   return isReconfigured(own, settings) || (isStandalone(own) && settings.discovery !== undefined);
 }
