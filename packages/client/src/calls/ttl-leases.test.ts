@@ -60,12 +60,14 @@ test('replaces a shared lease that was revoked', async () => {
 });
 
 test('stops sharing a lease after a denied write, because it may hold a key that is now forbidden', async () => {
-  const client = new MiniCluster().client();
+  const cluster = new MiniCluster();
+  const client = cluster.client();
   for (let i = 0; i < 12; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
   const denied = new KvError('permissionDenied');
   const write = vi.fn(() => Promise.reject(denied));
-  await expect(withTtlLeases(client, new Set([600]), {}, write)).rejects.toBe(denied);
-  expect(write).toHaveBeenCalledOnce();
+  for (let i = 0; i < 20; i += 1) await expect(withTtlLeases(client, new Set([600]), {}, write)).rejects.toBe(denied);
+  // Ten keys have their own leases, two share one, and the denied writes have granted one more.
+  expect([write.mock.calls.length, cluster.leases.size]).toEqual([20, 12]);
   await client.text.put('k/12', 'v', { ttl: 600 });
   expect(await leaseOf(client, 'k/12')).not.toBe(await leaseOf(client, 'k/11'));
 });

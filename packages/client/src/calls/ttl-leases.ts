@@ -48,6 +48,8 @@ export interface SharedLease {
   readonly keysMax: number;
   /** Number of keys that are attached or about to be. */
   keyCount: number;
+  /** Whether a write has attached a key. */
+  hasKeys: boolean;
   /** Options of the pending grant, or undefined once it has completed. */
   pendingOptions: CallOptions | undefined;
 }
@@ -101,6 +103,7 @@ export class SharedLeases {
       untilWallMs: this.#clock.wallMs() + seconds * 1_000,
       keysMax,
       keyCount: 1,
+      hasKeys: false,
       pendingOptions: call,
     };
     made.granted.then(
@@ -176,6 +179,7 @@ export async function withTtlLeases(
       for (const [ttl, lease] of taken) leases.set(ttl, await idOf(space, lease, call));
       isUsed = true;
       isUsed = await write(leases);
+      if (isUsed) for (const lease of taken.values()) lease.hasKeys = true;
       return isUsed;
     } catch (error) {
       // After a retry, a rejection says nothing about the earlier attempts.
@@ -184,7 +188,8 @@ export async function withTtlLeases(
       const old = [...taken.values()].filter(({ keyCount }) => keyCount > 1);
       // It may also hold a key that the user can no longer write. A retry would repeat a forbidden write indefinitely.
       const isDenied = error instanceof KvError && error.code === 'permissionDenied';
-      if (isDenied || isLeaseNotFound(error)) for (const lease of old) space.lease.shared.forget(lease);
+      for (const lease of old)
+        if (isLeaseNotFound(error) || (isDenied && lease.hasKeys)) space.lease.shared.forget(lease);
       if (old.length === 0 || !isLeaseNotFound(error)) throw error;
     } finally {
       if (!isUsed) for (const lease of taken.values()) await revokeUnused(space, lease, call);
