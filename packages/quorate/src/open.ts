@@ -79,11 +79,9 @@ export async function openOn(
 /** Describes a timeout without a known obstacle. A standalone member has no quorum to wait for. */
 function timeoutMessageOf({ cluster, shared, timeoutMs }: OpenOptions): string {
   const within = `within ${timeoutMs} ms`;
+  if (cluster !== undefined)
+    return `no quorum${shared === true ? ', or no owner of the shared directory,' : ''} was available ${within}`;
   const causes = "a slow disk, and for work that fills libuv's thread pool";
-  if (cluster !== undefined) {
-    const missing = shared === true ? 'no quorum, or no owner of the shared directory,' : 'no quorum';
-    return `${missing} was available ${within}; if the other members are running, look for ${causes}`;
-  }
   if (shared !== true) return `the member did not start ${within}; look for ${causes}`;
   return `no owner of the shared directory was available ${within}; look for an owner that is stopped or blocked, for ${causes}`;
 }
