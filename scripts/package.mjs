@@ -114,8 +114,8 @@ async function writeCommonJs() {
     plugins,
     // kvctl imports modules statically that the libraries load lazily.
     checks: { ineffectiveDynamicImport: false },
-    // Jest runs CommonJS without support for `import()`.
-    output: { codeSplitting: { groups }, dynamicImportInCjs: false },
+    // Jest runs CommonJS without support for `import()`. As in ES modules, chunks share names under short aliases.
+    output: { codeSplitting: { groups }, dynamicImportInCjs: false, minifyInternalExports: true },
   });
 }
 
