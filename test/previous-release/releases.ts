@@ -43,6 +43,12 @@ const memberStartup = {
 const oneClockReading = {
   'clock.wallMs() - (clock.wallMs() % minuteMs)': 'Math.floor(clock.wallMs() / minuteMs) * minuteMs',
 };
+/** The fake cluster treated `<` and `>` on a value as `!=`. */
+const orderedValues = {
+  'kv.value.equals(one.value!) === (result === CompareCompareResult.EQUAL)':
+    '[[0], [1], [-1], [-1, 1]][result]!.includes(Buffer.compare(kv.value, one.value!))',
+};
+const spaceAdvice = { 'out of space: delete keys': 'out of space: defragment it, delete keys' };
 const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease' };
 
 /** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
@@ -61,7 +67,12 @@ export const releases: readonly Release[] = [
       'a logger without `with`, such as console, gets each message with all its fields',
       'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: { ...publicValues, ...oneClockReading, 'openOn(await sourcePlatform(directory), all)': 'open(all)' },
+    renamed: {
+      ...publicValues,
+      ...oneClockReading,
+      ...spaceAdvice,
+      'openOn(await sourcePlatform(directory), all)': 'open(all)',
+    },
     exceptions: [
       {
         test: 'subscribe waits for a slow handler, reports falling behind a compaction, and continues',
@@ -89,7 +100,7 @@ export const releases: readonly Release[] = [
       'retries reports a client-side error such as an invalid certificate',
       'keeps only the strings of a trace context',
     ],
-    renamed: { ...publicValues, ...ttlMessage, ...memberStartup },
+    renamed: { ...publicValues, ...ttlMessage, ...memberStartup, ...orderedValues },
     exceptions: [
       {
         test: 'follow reports a parse function that returns a promise, without an unhandled rejection',
@@ -128,7 +139,7 @@ export const releases: readonly Release[] = [
       'keeps only the strings of a trace context',
       'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: { ...ttlMessage, ...oneClockReading },
+    renamed: { ...ttlMessage, ...oneClockReading, ...orderedValues, ...spaceAdvice },
     exceptions: [
       {
         test: 'add leaves a reserve for workers, unless the backlog is small',
@@ -178,6 +189,7 @@ export const releases: readonly Release[] = [
     ],
     renamed: {
       ...oneClockReading,
+      ...orderedValues,
       '@quorate/parts/': '@quorate/recipes/',
       'no majority of the cluster was available': 'no quorum was available',
       'the store (?:fills up|is full)': 'store is running out of space|the store is full',

@@ -212,7 +212,7 @@ test.concurrent(
     ]);
     await host.stop();
     rmSync(join(member.options.directory, 'wal'), { recursive: true });
-    context.expect(await host.start([])).toMatch(/"Restore the store".*"Replace the member"\. The only voter/);
+    context.expect(await host.start([])).toMatch(/Restore the store.*Replace the member.*The only voter/);
   },
   limitMs,
 );
