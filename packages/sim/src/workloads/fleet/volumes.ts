@@ -128,7 +128,7 @@ async function startLeftovers(fleet: Fleet): Promise<void> {
   const earlier = neighborOf(fleet);
   const { network } = earlier.cluster;
   const stopAll = () => Promise.all(earlier.replicas.map((replica) => earlier.stop(replica, { leaves: false })));
-  // Its past runs on a wire of its own.
+  // Its past runs on a separate network.
   network.neighbor = cluster.network.neighbor = undefined;
   const initial = fleet.usedAddresses.slice(0, options.voters).map((address) => earlier.create({ address }));
   await earlier.ready(initial);
