@@ -83,6 +83,7 @@ export class GrpcJsCall extends ServedCall implements Reply<unknown>, ServerStre
 
   // ---- call
 
+  /** Connections to different ports can have the same remote address. Their writes then share one order. */
   override get connection(): string {
     return this.peer;
   }

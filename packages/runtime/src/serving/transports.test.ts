@@ -53,7 +53,9 @@ interface Connection {
 const logger = silentLogger;
 const { receiveBytesMax } = serveDefaults;
 
-const transports: Readonly<Record<string, (server: Server) => Promise<Connection>>> = {
+type Connect = () => Promise<Connection>;
+
+const transports: Readonly<Record<string, (server: Server) => Promise<Connect>>> = {
   'HTTP/2': async ({ methods, ...options }) =>
     grpcClient(await listen(serveH2(methods, { ...serveDefaults, ...options, logger }))),
   'grpc-js': async ({ methods, ...options }) =>
@@ -61,16 +63,18 @@ const transports: Readonly<Record<string, (server: Server) => Promise<Connection
   'the gateway, with pipelined requests': async ({ methods, ...options }) => {
     const gateway = new Gateway(methods, { ...options, logger, receiveBytesMax });
     const port = await listen(serveH2([], { ...serveDefaults, clock: options.clock, logger }), gateway);
-    const socket = connect(port, '127.0.0.1').on('error', () => {});
-    await once(socket.resume(), 'connect');
-    const start = ({ httpPaths, request: codec }: AnyMethod, request: unknown): void => {
-      const body = messageText(codec, request);
-      const headers = `Host: localhost\r\nGrpc-Timeout: ${timeoutMs}m\r\nContent-Length: ${body.length}`;
-      socket.write(`POST ${httpPaths![0]} HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
+    return async () => {
+      const socket = connect(port, '127.0.0.1').on('error', () => {});
+      await once(socket.resume(), 'connect');
+      const start = ({ httpPaths, request: codec }: AnyMethod, request: unknown): void => {
+        const body = messageText(codec, request);
+        const headers = `Host: localhost\r\nGrpc-Timeout: ${timeoutMs}m\r\nContent-Length: ${body.length}`;
+        socket.write(`POST ${httpPaths![0]} HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
+      };
+      return { start, disconnect: () => socket.destroy() };
     };
-    return { start, disconnect: () => socket.destroy() };
   },
-  'an embedded channel': async (server) => {
+  'an embedded channel': async (server) => async () => {
     const channel = channelOf(server);
     const start = ({ path, request: codec, requestStream, responseStream }: AnyMethod, request: unknown): void => {
       const [bytes, attempt] = [codec.encode(request), { metadata: {}, timeoutMs, signal: undefined }];
@@ -109,14 +113,16 @@ async function listen(rpc: ReturnType<typeof serveH2>, gateway?: Gateway): Promi
   return port.number;
 }
 
-function grpcClient(port: number): Connection {
+function grpcClient(port: number): Connect {
   const limits = { receiveBytesMax: 2 ** 30, keepalive: { intervalMs: 0, timeoutMs: 0 }, connectTimeoutMs: 60_000 };
-  const connection = connectH2({ host: '127.0.0.1', port, clock: realClock, logger, ...limits });
   const listener = { onMessage: () => {}, onEnd: () => {} };
-  return {
-    start: ({ path, request: codec }, request) =>
-      void connection.openWithRequest(path, codec.encode(request), listener, { timeoutMs }),
-    disconnect: () => connection.close(),
+  return async () => {
+    const connection = connectH2({ host: '127.0.0.1', port, clock: realClock, logger, ...limits });
+    return {
+      start: ({ path, request: codec }, request) =>
+        void connection.openWithRequest(path, codec.encode(request), listener, { timeoutMs }),
+      disconnect: () => connection.close(),
+    };
   };
 }
 
@@ -185,17 +191,21 @@ async function setUp(transport: string, { method, begin }: Omit<(typeof calls)[s
     begin?.(call, out);
   };
   const kind = method.requestStream ? 'bidi' : method.responseStream ? 'serverStream' : 'unary';
-  const connection = await transports[transport]!({
+  const open = await transports[transport]!({
     methods: [{ ...method, kind, handler } as unknown as ServiceMethod],
     clock,
     budget,
   });
-  onTestFinished(() => connection.disconnect());
+  const addConnection: Connect = async () => {
+    const connection = await open();
+    onTestFinished(() => connection.disconnect());
+    return connection;
+  };
   const state = () => ({
     reservedBytes: budget.totalBytes - other.bytes,
     waiters: budget.requests.waiterCount + budget.largeResponses.waiterCount,
   });
-  return { running, clock, budget, connection, method, state };
+  return { running, clock, budget, connection: await addConnection(), addConnection, method, state };
 }
 
 describe.each(Object.keys(transports))('on %s', (transport) => {
@@ -212,10 +222,13 @@ describe.each(Object.keys(transports))('on %s', (transport) => {
   });
 
   test('the calls of one connection identify it, and those of another do not', async () => {
-    const served = [await setUp(transport, { method: put }), await setUp(transport, { method: put })];
-    for (const { connection } of [...served, ...served]) connection.start(put, put.request.create());
-    await eventually(() => expect(served.map(({ running }) => running.size)).toEqual([2, 2]));
-    const connections = served.flatMap(({ running }) => [...running.keys()].map((call) => call.connection));
+    const { running, connection: first, addConnection } = await setUp(transport, { method: put });
+    const second = await addConnection();
+    for (const [i, connection] of [first, first, second, second].entries()) {
+      connection.start(put, put.request.create());
+      await eventually(() => expect(running.size).toBe(i + 1));
+    }
+    const connections = [...running.keys()].map((call) => call.connection);
     expect(connections.map((connection) => connections.indexOf(connection))).toEqual([0, 0, 2, 2]);
   });
 
