@@ -42,6 +42,10 @@ export interface FoundCluster extends RunningCluster {
   readonly recorded: KnownCluster;
 }
 
+const supersededAdvice =
+  'Start the recovered voters. Only if you mean to return to the older data, stop this replica, keep its directory, ' +
+  'and start it with an empty data directory';
+
 /** `renewed` means that discovery must start over, because the directory has a new incarnation. */
 export class FleetDiscovery extends Discovery<FoundCluster | 'renewed'> {
   readonly #reported: ReportedCluster;
@@ -115,9 +119,13 @@ export class FleetDiscovery extends Discovery<FoundCluster | 'renewed'> {
   protected override selectCurrent(members: readonly FoundReplica[]): readonly FoundReplica[] {
     const current = currentMembers(members, this.cluster.epoch);
     if (current.length > 0) return current;
+    const listed = members.find(({ isListed }) => isListed);
+    const { url } = listed ?? members[0]!;
+    const reason = `the member at ${url} is not followed, because a forced recovery has superseded it`;
     this.waitForLeader(
-      `the member at ${members[0]!.url} is not followed, because a forced recovery has superseded it, or because it may be ` +
-        `a forced copy and is not in ${this.names.join}`,
+      listed === undefined
+        ? `${reason}, or because it may be a forced copy and is not in ${this.names.join}`
+        : `${reason}. ${supersededAdvice}`,
     );
     return [];
   }

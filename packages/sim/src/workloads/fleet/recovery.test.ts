@@ -330,3 +330,22 @@ test('a spare that loses power after its first call to the survivor does not ret
     await s.sleep(10_000);
     expect(spare.db).toBeUndefined();
   }));
+
+test('a spare of a recovered fleet that finds only the old voters tells the operator what to do', () =>
+  simulate(7, async (s) => {
+    const [survivor, ...lost] = await s.bootstrap();
+    const repair = s.fleet.takeAway(lost, 'lose power');
+    await s.choose(survivor);
+    await s.force(survivor);
+    const recovered = [s.start(survivor.spec), s.start(), s.start()];
+    for (const replica of recovered) await s.stored(replica);
+    const spare = s.start();
+    await s.put(spare, 'paid');
+
+    await s.stop(spare, ...recovered);
+    repair();
+    const restarted = s.start(spare.spec);
+    await s.sleep(30_000);
+    expect(restarted.db).toBeUndefined();
+    expect(s.fleet.cluster.trace.timeline()).toContain('has superseded it. Start the recovered voters');
+  }));
