@@ -216,6 +216,18 @@ describe('Values.update', () => {
     expect([await first, await client.json.update<number>('n', plusOne), cluster.state]).toEqual([1, 2, { n: '2' }]);
   });
 
+  test('stores nothing of an update that modifies its bytes and then throws', async () => {
+    const { cluster, client } = setUp();
+    cluster.put('seats', '---');
+    const take = (seat: number) => (seats?: Uint8Array) => {
+      seats!.set(Buffer.from('x'), seat);
+      if (seat === 1) throw new Error('reserved');
+      return seats!;
+    };
+    const results = [0, 1, 2].map((seat) => client.bytes.update('seats', take(seat)).then(String, String));
+    expect([await Promise.all(results), cluster.state]).toEqual([['x--', 'Error: reserved', 'x-x'], { seats: 'x-x' }]);
+  });
+
   test('rejects invalid arguments', async () => {
     const { client } = setUp();
     await expect(client.json.update('n', 5 as never)).rejects.toThrow('update takes a function');

@@ -13,7 +13,7 @@ import { type Limits, within } from '../common/time-limits.ts';
 import { compare, op, type Transaction } from '../kv/txn.ts';
 import type { Space } from '../space/space.ts';
 import { type BatchedTxnResult, longestTimeout, TxnBatcher } from '../space/txn-batcher.ts';
-import { readValue, type ValueCodec } from './value-codec.ts';
+import { bytesCodec, readValue, type ValueCodec } from './value-codec.ts';
 
 /**
  * Computes a key's new value from its current one, which is undefined if the key does not exist.
@@ -197,8 +197,9 @@ export class ValueUpdates<Base> {
     const outcomes: Outcome<Base>[] = [];
     for (const { change, context } of changes) {
       try {
-        // Decode the value for each change, because a change may mutate its argument.
-        const decoded = value === undefined ? undefined : readValue(this.#codec, { key, value });
+        // Decode or copy the value for each change, because a change may mutate its argument.
+        const own = value !== undefined && this.#codec === bytesCodec ? Buffer.from(value) : value;
+        const decoded = own === undefined ? undefined : readValue(this.#codec, { key, value: own });
         const returned = context.runInAsyncScope(change, undefined, decoded);
         // During an await, the change of another key could overwrite the returned bytes.
         const changed = ArrayBuffer.isView(returned) ? (returned as Base) : await returned;
