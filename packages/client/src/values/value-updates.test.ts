@@ -228,6 +228,18 @@ describe('Values.update', () => {
     expect([await Promise.all(results), cluster.state]).toEqual([['x--', 'Error: reserved', 'x-x'], { seats: 'x-x' }]);
   });
 
+  test('stops waiting for a function at its timeout, and discards its result', async () => {
+    const { cluster, client } = setUp();
+    const after = (delayMs: number) => (count?: number) => sleep(cluster.clock, delayMs).then(() => plusOne(count));
+    const results = Promise.all([
+      client.json.update<number>('n', after(5_000), { timeoutMs: 100 }).catch(() => 'timeout'),
+      client.json.update<number>('n', after(10), { timeoutMs: 1_000 }).catch(() => 'timeout'),
+      sleep(cluster.clock, 6_000),
+    ]);
+    await cluster.clock.outcome(results);
+    expect([await results, cluster.state]).toEqual([['timeout', 1, undefined], { n: '1' }]);
+  });
+
   test('rejects invalid arguments', async () => {
     const { client } = setUp();
     await expect(client.json.update('n', 5 as never)).rejects.toThrow('update takes a function');

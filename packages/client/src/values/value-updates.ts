@@ -33,6 +33,7 @@ interface PendingUpdate<Base> {
   readonly context: AsyncResource;
   readonly ttl: number | undefined;
   readonly timeoutMs: number | undefined;
+  /** Also rejects when the caller stops waiting. */
   readonly done: Deferred<Base>;
   /** True if the caller has stopped waiting, so the update can be skipped. */
   isAbandoned: boolean;
@@ -110,8 +111,10 @@ export class ValueUpdates<Base> {
     if (limits.timeoutMs === undefined && limits.signal === undefined) return promise;
     try {
       return await within(this.#space, limits, (signal) => unlessAborted(promise, signal));
-    } finally {
+    } catch (error) {
       waiting.isAbandoned = true;
+      waiting.done.reject(error);
+      throw error;
     }
   }
 
@@ -195,14 +198,16 @@ export class ValueUpdates<Base> {
     let value = current;
     let isChanged = false;
     const outcomes: Outcome<Base>[] = [];
-    for (const { change, context } of changes) {
+    for (const { change, context, done } of changes) {
       try {
         // Decode or copy the value for each change, because a change may mutate its argument.
         const own = value !== undefined && this.#codec === bytesCodec ? Buffer.from(value) : value;
         const decoded = own === undefined ? undefined : readValue(this.#codec, { key, value: own });
         const returned = context.runInAsyncScope(change, undefined, decoded);
+        // A change that hangs must not block the key after its timeout.
+        const limited = isThenable(returned) ? Promise.race([done.promise, returned]) : returned;
         // During an await, the change of another key could overwrite the returned bytes.
-        const changed = ArrayBuffer.isView(returned) ? (returned as Base) : await returned;
+        const changed = ArrayBuffer.isView(returned) ? (returned as Base) : await limited;
         value = toBuffer(copyBytes(this.#codec.encode(changed)), 'value');
         isChanged = true;
         outcomes.push({ value: changed });
@@ -250,6 +255,10 @@ function refill<Base>(batch: Batch<Base>): boolean {
   const added = queue.splice(0, end < 0 ? queue.length : end);
   batch.changes = changes.concat(added);
   return added.length > 0;
+}
+
+function isThenable(value: unknown): boolean {
+  return typeof (value as PromiseLike<unknown> | undefined)?.then === 'function';
 }
 
 function stateOf([kv]: readonly KeyValue[]): KeyState {
