@@ -240,6 +240,14 @@ describe('Values.update', () => {
     expect([await results, cluster.state]).toEqual([['timeout', 1, undefined], { n: '1' }]);
   });
 
+  test('rejects only the update of a batch that makes the value too large', async () => {
+    const { cluster, client } = setUp();
+    const results = ['a', 'b', 'x'.repeat(3_000_000), 'c'].map((part) =>
+      client.text.update<string>('log', (log = '') => log + part).catch(() => 'rejected'),
+    );
+    expect([await Promise.all(results), cluster.state]).toEqual([['a', 'ab', 'rejected', 'abc'], { log: 'abc' }]);
+  });
+
   test('rejects invalid arguments', async () => {
     const { client } = setUp();
     await expect(client.json.update('n', 5 as never)).rejects.toThrow('update takes a function');

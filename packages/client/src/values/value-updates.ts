@@ -9,6 +9,8 @@ import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { isTooLarge } from '../common/error-kinds.ts';
+import { RpcError } from '../common/errors.ts';
 import { type Limits, within } from '../common/time-limits.ts';
 import { compare, op, type Transaction } from '../kv/txn.ts';
 import type { Space } from '../space/space.ts';
@@ -139,10 +141,15 @@ export class ValueUpdates<Base> {
         current = await context.runInAsyncScope(() => this.#commitBatch(batch, current));
       } catch (error) {
         current = undefined;
-        for (const { done } of batch.changes) done.reject(error);
+        // One oversized value must not fail the other updates, so each is retried alone.
+        const isolates = batch.changes.length > 1 && isUnwrittenForSize(error);
+        for (const update of batch.changes) {
+          if (isolates) await this.#work(key, [update]);
+          else update.done.reject(error);
+        }
       }
     }
-    this.#queues.delete(key);
+    if (this.#queues.get(key) === queue) this.#queues.delete(key);
   }
 
   /**
@@ -246,6 +253,11 @@ export class ValueUpdates<Base> {
     });
     return response!;
   }
+}
+
+/** Excludes the gRPC status of a request that was sent, because a stream reset can have it too. */
+function isUnwrittenForSize(error: unknown): boolean {
+  return isTooLarge(error) && !(error instanceof RpcError && error.sent);
 }
 
 /** Adds the next queued updates that have the batch's TTL. Returns true if there were any. */
