@@ -159,7 +159,7 @@ export class Queue<Data = any> {
   readonly #options: QueueOptions;
   readonly #producer: Producer;
   readonly #admin: JobAdmin<Data>;
-  #history: JobHistory<Data>;
+  readonly #history: JobHistory<Data>;
   readonly #warnings = new Set<string>();
 
   /** Queues with the same name share their jobs, across all processes. */
@@ -181,9 +181,9 @@ export class Queue<Data = any> {
     return this.#history;
   }
 
-  /** @internal Subclasses may have a field of this name. */
+  /** @internal Subclasses may assign a member of this name, to an instance or to their prototype. */
   set history(value: JobHistory<Data>) {
-    this.#history = value;
+    Object.defineProperty(this, 'history', { value, writable: true, enumerable: true, configurable: true });
   }
 
   /**

@@ -173,6 +173,15 @@ describe('the history', () => {
     expect([new WithMethod(db, 'tasks').history, withField.history]).toEqual([expect.any(Function), 'field']);
   });
 
+  test('can be replaced by assignment, like an ordinary property', () => {
+    const { db } = setUp();
+    const history = (): string => 'method';
+    const WithMixin = class extends Queue {};
+    Object.assign(WithMixin.prototype, { history });
+    expect(new WithMixin(db, 'tasks').history).toBe(history);
+    expect({ ...Object.assign(new Queue(db, 'tasks'), { history: 'field' }) }).toHaveProperty('history', 'field');
+  });
+
   test('is cleared separately, also in a full store', async () => {
     const { cluster, clock, queue, work, jobKeys } = setUp();
     await queue.addAll(range(3), { optionsFor: (job) => ({ id: `${job}` }) });
