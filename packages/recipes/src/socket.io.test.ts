@@ -31,6 +31,7 @@ function startReplica(cluster: MiniCluster, id: string, db = cluster.client(), n
     data: {} as unknown,
     handshake: {},
     rooms: [id],
+    acks: new Map(),
     notifyOutgoingListeners: (packet: { data: unknown }) => received.push(packet.data),
     client: { writeToEngine() {} },
     join: (rooms: string[]) => adapter.addAll(id, new Set(rooms)),
@@ -261,8 +262,7 @@ describe('a new namespace', () => {
     const crashed = startReplica(cluster, 'crashed');
     await cluster.clock.run(1_000);
     crashed.db.close();
-    const { adapter, socket } = startReplica(cluster, 'a');
-    Object.assign(socket, { acks: new Map() });
+    const { adapter } = startReplica(cluster, 'a');
     adapter.broadcastWithAck({ data: ['hello'] }, { ...everyone, flags: { timeout: 800 } }, vi.fn(), vi.fn());
     const startMs = cluster.clock.nowMs();
     const counted = [adapter.serverCount(), adapter.serverCount()].map(async (count) => [
@@ -273,6 +273,41 @@ describe('a new namespace', () => {
       [1, true],
       [1, false],
     ]);
+  });
+
+  /** Starts two replicas whose discovery lasts a second, because the channel ends with a broadcast. */
+  async function startDiscoveringPair(cluster: MiniCluster) {
+    const closed = startReplica(cluster, 'closed');
+    await closed.close();
+    await cluster.clock.settle(Promise.resolve(closed.emit('left')));
+    const pair = [startReplica(cluster, 'a'), startReplica(cluster, 'b')] as const;
+    await cluster.clock.run(100);
+    return pair;
+  }
+
+  test.each([
+    ['starts', 2],
+    ['closes', 2],
+    ['starts and closes', 2],
+    ['announces an earlier subscription', 3],
+  ])('counts the recipients of a broadcast if a replica then %s', async (event, expected) => {
+    const cluster = new MiniCluster();
+    const [a, b] = await startDiscoveringPair(cluster);
+    if (event.startsWith('announces')) {
+      const { kv } = startReplica(cluster, 'slow').db;
+      const txn = kv.txn.bind(kv);
+      vi.spyOn(kv, 'txn').mockImplementation((...call) => sleep(cluster.clock, 600).then(() => txn(...call)));
+      await cluster.clock.run(100);
+    }
+    const onClientCount = vi.fn();
+    a.adapter.broadcastWithAck({ data: ['hello'] }, { ...everyone, flags: { timeout: 5_000 } }, onClientCount, vi.fn());
+    const count = a.adapter.serverCount();
+    await cluster.clock.run(100);
+    const other = event.startsWith('starts') ? startReplica(cluster, 'c') : b;
+    await cluster.clock.run(100);
+    if (event.endsWith('closes')) await other.close();
+    await cluster.clock.run(2_000);
+    expect([await count, onClientCount.mock.calls.length]).toEqual([expected, expected]);
   });
 
   test('stops waiting in an outage, and never waits with the local flag', async () => {

@@ -26,6 +26,7 @@ import { checkSpace } from './shared/check-space.ts';
 import { decodeMessage, encodeMessage } from './socket.io/codec.ts';
 import { Discovery } from './socket.io/discovery.ts';
 import { type Fragment, fragmentBytesMax, MessageSplitter, Reassembler, tooLargeError } from './socket.io/fragments.ts';
+import { Recipients } from './socket.io/recipients.ts';
 
 // The peer dependency allows any version, because most applications never import this module.
 if (!('MessageType' in library))
@@ -64,6 +65,8 @@ interface Extensions {
   readonly failure?: { readonly requestId: string; readonly reason: string };
   /** The number of replicas that the sender knows, including itself. */
   readonly serverCount?: number | undefined;
+  /** In an announcement, the revision after which its sender receives messages. */
+  readonly startRevision?: number | undefined;
 }
 
 type Message = (ClusterMessage | ClusterResponse) & Extensions;
@@ -118,6 +121,10 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   #hasSentCloseNotice = false;
   /** The timeout of the broadcast whose acknowledgments the next call of `serverCount` is for. */
   #ackTimeoutMs: number | undefined;
+  /** The ID of that broadcast, unless it is local. */
+  #ackRequestId: string | undefined;
+  /** One for each broadcast whose count waits for the discovery. */
+  readonly #recipients = new Set<Recipients>();
 
   constructor(nsp: SocketNamespace, db: ValueSpace, channel: string, options: AdapterOptions) {
     const { name: _, onGap, onProblem, ...heartbeats } = options;
@@ -183,9 +190,14 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
 
   override async serverCount(): Promise<number> {
     const waitMs = (this.#ackTimeoutMs ?? Number.POSITIVE_INFINITY) / 2;
-    this.#ackTimeoutMs = undefined;
-    if (!this.#discovery.isComplete) await this.#discovery.completedWithin(waitMs);
-    return super.serverCount();
+    const requestId = this.#ackRequestId;
+    this.#ackTimeoutMs = this.#ackRequestId = undefined;
+    if (this.#discovery.isComplete) return super.serverCount();
+    const recipients = requestId === undefined ? undefined : new Recipients(requestId);
+    if (recipients) this.#recipients.add(recipients);
+    await this.#discovery.completedWithin(waitMs);
+    if (recipients) this.#recipients.delete(recipients);
+    return (await super.serverCount()) + (recipients?.correction(this.uid) ?? 0);
   }
 
   override async fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
@@ -203,6 +215,7 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   }
 
   protected override async doPublish(message: ClusterMessage): Promise<string> {
+    if (message.type === MessageType.BROADCAST && message.data.requestId) this.#ackRequestId = message.data.requestId;
     const isLast = message.type === MessageType.ADAPTER_CLOSE;
     await this.#send(isLast ? { ...message, serverCount: this.#finalServerCount } : message);
     // Only connection state recovery uses the offset.
@@ -259,14 +272,16 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
     const onProblem = (error: unknown): void =>
       error === undefined ? this.#problems.clear('subscribe') : this.#problems.report('subscribe', error);
     const options = { signal, onGap: this.#onGap, onProblem };
-    const receive = (bytes: unknown): void => this.#receive(bytes as Buffer);
     while (!signal.aborted) {
       try {
-        const revision = await new Subscriber(this.#db, this.#channel, receive, options).start();
+        const receive = (bytes: unknown): void => this.#receive(bytes as Buffer, subscriber.messageRevision!);
+        const subscriber = new Subscriber(this.#db, this.#channel, receive, options);
+        const revision = await subscriber.start();
         onProblem(undefined);
         if (signal.aborted) return;
         void this.#discovery.checkIfAlone(revision, signal);
-        super.init();
+        const extensions: Extensions = { startRevision: revision };
+        this.publish({ type: MessageType.INITIAL_HEARTBEAT, ...extensions });
         return;
       } catch (error) {
         if (signal.aborted) return;
@@ -277,7 +292,7 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
     }
   }
 
-  #receive(bytes: Buffer): void {
+  #receive(bytes: Buffer, revision: number): void {
     let message: Message;
     try {
       message = decodeMessage(bytes) as Message;
@@ -285,6 +300,7 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
       warn(`the Socket.IO adapter skipped a malformed message on the channel ${JSON.stringify(this.#channel)}`);
       return;
     }
+    for (const recipients of this.#recipients) recipients.observe(message, revision);
     const isAnnouncement = message.type === MessageType.INITIAL_HEARTBEAT;
     if (message.uid === this.uid) {
       if (isAnnouncement) this.#discovery.announced();
@@ -294,16 +310,16 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
       void this.#knownServerCount().then((serverCount) => this.#sendHeartbeat({ to: message.uid, serverCount }));
     } else {
       this.onMessage(message as ClusterMessage, '');
-      if ((message.to ?? this.uid) === this.uid) this.#receiveExtensions(message);
+      if ((message.to ?? this.uid) === this.uid) this.#receiveExtensions(message, revision);
     }
   }
 
-  #receiveExtensions({ uid, from = uid, nsp, to, fragment, failure, serverCount }: Message): void {
+  #receiveExtensions({ uid, from = uid, nsp, to, fragment, failure, serverCount }: Message, revision: number): void {
     // The sender closed without knowing this replica, so its notice must not stay the channel's last message.
     if (serverCount === 1) this.#sendHeartbeat({});
     if (to !== undefined && serverCount !== undefined) this.#discovery.replied(serverCount);
     const whole = fragment && this.#reassembler.add(from, fragment);
-    if (whole) this.#receive(whole);
+    if (whole) this.#receive(whole, revision);
     if (failure) {
       // The base class cannot fail a request, so `fetchSockets` finds the error among the sockets.
       const sockets = [new Error(`another replica could not respond to fetchSockets: ${failure.reason}`)];

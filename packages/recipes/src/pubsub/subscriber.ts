@@ -58,7 +58,7 @@ export class Subscriber implements Subscription {
   readonly #closed = new AbortController();
   /** Messages up to this revision were delivered or skipped. Undefined before the start. */
   #revision: number | undefined;
-  #isHandling = false;
+  #messageRevision: number | undefined;
 
   constructor(db: ValueSpace, channel: string, handler: MessageHandler<unknown>, options: SubscribeOptions) {
     this.#name = `the subscription to ${JSON.stringify(channel)}`;
@@ -78,6 +78,11 @@ export class Subscriber implements Subscription {
         fragment: true,
       },
     );
+  }
+
+  /** The revision of the message that is being handled, if any. */
+  get messageRevision(): number | undefined {
+    return this.#messageRevision;
   }
 
   /** Resolves with the revision after which messages are delivered. */
@@ -104,7 +109,7 @@ export class Subscriber implements Subscription {
     const isGap = this.#revision !== undefined && !this.#closed.signal.aborted;
     this.#revision = header.revision;
     const warnOfGap = (): void => warn(`${this.#name} may have missed messages, after a compaction or a restore`);
-    debugAssert(!this.#isHandling, 'gap reported during the delivery of a message');
+    debugAssert(this.#messageRevision === undefined, 'gap reported during the delivery of a message');
     if (isGap) callListener(this.#options.onGap ?? warnOfGap);
     return header;
   }
@@ -118,17 +123,17 @@ export class Subscriber implements Subscription {
     this.#revision = deliveries.at(-1)?.revision ?? this.#revision;
     const handler = this.#handler;
     const { signal } = this.#closed;
-    for (const { message, channel } of deliveries) {
+    for (const { message, channel, revision } of deliveries) {
       if (signal.aborted) return;
-      debugAssert(!this.#isHandling, 'two messages are delivered concurrently');
-      this.#isHandling = true;
+      debugAssert(this.#messageRevision === undefined, 'two messages are delivered concurrently');
+      this.#messageRevision = revision;
       try {
         const result = handler(message, channel);
         if (typeof (result as PromiseLike<unknown> | undefined)?.then === 'function') await result;
       } catch (error) {
         system().throwUncaught(error);
       }
-      this.#isHandling = false;
+      this.#messageRevision = undefined;
     }
   }
 }
