@@ -310,6 +310,25 @@ describe('a new namespace', () => {
     expect([await count, onClientCount.mock.calls.length]).toEqual([expected, expected]);
   });
 
+  test.each(['fetchSockets', 'serverSideEmit'])('completes a waiting %s before it closes', async (method) => {
+    const cluster = new MiniCluster();
+    const [a, b] = await startDiscoveringPair(cluster);
+    const onResult = vi.fn();
+    if (method === 'fetchSockets') a.fetchIds({ rooms: new Set(['b']) }).then((ids) => onResult(null, ids), onResult);
+    else a.adapter.serverSideEmit(['id', onResult]);
+    await cluster.clock.run(100);
+    expect(await outcomeOf(cluster, Promise.resolve(a.adapter.close()))).toEqual([undefined, 'prompt']);
+    expect([onResult.mock.calls, await cluster.clock.settle(b.adapter.serverCount())]).toEqual([[[null, ['b']]], 1]);
+  });
+
+  test('closes after a second if a waiting request gets no response', async () => {
+    const cluster = new MiniCluster();
+    const [a, b] = await startDiscoveringPair(cluster);
+    b.db.close();
+    a.fetchIds().catch(() => {});
+    expect(await outcomeOf(cluster, Promise.resolve(a.adapter.close()))).toEqual([undefined, 'late']);
+  });
+
   test('stops waiting in an outage, and never waits with the local flag', async () => {
     const cluster = new MiniCluster();
     cluster.network.dropsRequest = () => true;

@@ -4,7 +4,7 @@
  * @module socket.io
  */
 
-import { sleep } from '@quorate/base';
+import { Deferred, sleep } from '@quorate/base';
 import { ClosedError, type ValueSpace } from '@quorate/client';
 import {
   callListener,
@@ -74,6 +74,9 @@ type Message = (ClusterMessage | ClusterResponse) & Extensions;
 /** The base class delivers the messages of this sender, but does not count it as a replica. */
 const uncountedUid = 'emitter';
 
+/** How long `close` waits for the responses to requests that the discovery has delayed. */
+const drainTimeoutMs = 1_000;
+
 const optionNames: OptionTable<AdapterOptions> = {
   name: true,
   heartbeatInterval: 'number',
@@ -125,6 +128,8 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   #ackRequestId: string | undefined;
   /** One for each broadcast whose count waits for the discovery. */
   readonly #recipients = new Set<Recipients>();
+  /** The unsettled requests that began during the discovery. */
+  readonly #delayedRequests = new Set<Promise<unknown>>();
 
   constructor(nsp: SocketNamespace, db: ValueSpace, channel: string, options: AdapterOptions) {
     const { name: _, onGap, onProblem, ...heartbeats } = options;
@@ -203,15 +208,25 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   override async fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
     // The base class would wait for `serverCount`.
     if (opts.flags?.local) return library.Adapter.prototype.fetchSockets.call(this, opts);
-    const sockets = await super.fetchSockets(opts);
+    const request = super.fetchSockets(opts);
+    if (!this.#discovery.isComplete) this.#trackDelayed(request);
+    const sockets = await request;
     const failure = sockets.find((socket) => socket instanceof Error);
     if (failure !== undefined) throw failure;
     return sockets;
   }
 
   override async serverSideEmit(packet: unknown[]): Promise<unknown> {
-    if (typeof packet.at(-1) === 'function' && !this.#discovery.isComplete) await this.#discovery.completed;
-    return super.serverSideEmit(packet);
+    const callback = packet.at(-1);
+    if (typeof callback !== 'function' || this.#discovery.isComplete) return super.serverSideEmit(packet);
+    const settled = new Deferred<void>();
+    const acknowledge = (...result: unknown[]): unknown => {
+      settled.resolve();
+      return callback(...result);
+    };
+    this.#trackDelayed(settled.promise);
+    await this.#discovery.completed;
+    return super.serverSideEmit([...packet.slice(0, -1), acknowledge]);
   }
 
   protected override async doPublish(message: ClusterMessage): Promise<string> {
@@ -231,6 +246,12 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
       const failure = { requestId: response.data.requestId, reason: errorText(error) };
       this.#sendHeartbeat({ to: requester, failure });
     }
+  }
+
+  #trackDelayed(request: Promise<unknown>): void {
+    const forget = (): boolean => this.#delayedRequests.delete(request);
+    this.#delayedRequests.add(request);
+    request.then(forget, forget);
   }
 
   /** Sends a call to the other replicas. Resolves when it is committed, or its failure was reported. */
@@ -335,8 +356,13 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
 
   async #leave(): Promise<void> {
     const serverCount = this.#knownServerCount();
-    this.#closed.abort();
     this.#discovery.finish();
+    // These requests may be sent only now, and their responses need the subscription.
+    if (this.#delayedRequests.size > 0) {
+      const timeout = sleep(this.#db.clock, drainTimeoutMs, this.#closed.signal);
+      await Promise.race([Promise.allSettled(this.#delayedRequests), timeout]);
+    }
+    this.#closed.abort();
     this.#reassembler.clear();
     this.#finalServerCount = await serverCount;
     super.close();
