@@ -329,6 +329,12 @@ describe('a new namespace', () => {
     expect(await outcomeOf(cluster, Promise.resolve(a.adapter.close()))).toEqual([undefined, 'late']);
   });
 
+  test.each([{}, { timeout: 0 }])('does not wait for a broadcast that times out immediately: %o', async (flags) => {
+    const { adapter } = startReplica(new MiniCluster(), 'a');
+    adapter.broadcastWithAck({ data: ['hello'] }, { ...everyone, flags }, vi.fn(), vi.fn());
+    expect(await Promise.race([adapter.serverCount(), new Promise((resolve) => setImmediate(resolve))])).toBe(1);
+  });
+
   test('stops waiting in an outage, and never waits with the local flag', async () => {
     const cluster = new MiniCluster();
     cluster.network.dropsRequest = () => true;

@@ -190,14 +190,14 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   /** Socket.IO has already started the broadcast's timeout, and calls `serverCount` right after this. */
   override broadcastWithAck(...call: Parameters<Adapter['broadcastWithAck']>): void {
     super.broadcastWithAck(...call);
-    this.#ackTimeoutMs = call[1].flags?.timeout;
+    this.#ackTimeoutMs = call[1].flags?.timeout || 0;
   }
 
   override async serverCount(): Promise<number> {
     const waitMs = (this.#ackTimeoutMs ?? Number.POSITIVE_INFINITY) / 2;
     const requestId = this.#ackRequestId;
     this.#ackTimeoutMs = this.#ackRequestId = undefined;
-    if (this.#discovery.isComplete) return super.serverCount();
+    if (this.#discovery.isComplete || waitMs === 0) return super.serverCount();
     const recipients = requestId === undefined ? undefined : new Recipients(requestId);
     if (recipients) this.#recipients.add(recipients);
     await this.#discovery.completedWithin(waitMs);
