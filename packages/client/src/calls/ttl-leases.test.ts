@@ -72,6 +72,20 @@ test('stops sharing a lease after a denied write, because it may hold a key that
   expect(await leaseOf(client, 'k/12')).not.toBe(await leaseOf(client, 'k/11'));
 });
 
+test('denied writes between permitted ones replace the shared lease once in ten seconds', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const deny = (): Promise<boolean> => Promise.reject(new KvError('permissionDenied'));
+  for (const leaseCount of [12, 13]) {
+    for (let i = 0; i < 30; i += 1) {
+      await client.text.put(`k/${i}`, 'v', { ttl: 600 });
+      await expect(withTtlLeases(client, new Set([600]), {}, deny)).rejects.toThrow('permission denied');
+    }
+    expect(cluster.leases.size).toBe(leaseCount);
+    await cluster.clock.run(10_000);
+  }
+});
+
 test('concurrent puts share a pending grant, and aborting one does not affect the others', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();

@@ -21,6 +21,8 @@ const ownMax = 10;
 /** Maximum keys per lease. They are all deleted in one step when it expires. */
 const keysMax = 1_000;
 const knownMax = 50;
+/** How often denied writes can replace a shared lease. Otherwise, each forbidden write would cost a lease. */
+const denialIntervalMs = 10_000;
 
 const optionNames = Object.keys(callNames) as (keyof CallOptions)[];
 
@@ -48,8 +50,8 @@ export interface SharedLease {
   readonly keysMax: number;
   /** Number of keys that are attached or about to be. */
   keyCount: number;
-  /** Whether a write has attached a key. */
-  hasKeys: boolean;
+  /** Until this time, a denied write does not stop its sharing. */
+  readonly ignoresDenialsUntilMs: number;
   /** Options of the pending grant, or undefined once it has completed. */
   pendingOptions: CallOptions | undefined;
 }
@@ -59,6 +61,8 @@ export class SharedLeases {
   readonly #clock: Clock;
   /** Recently granted leases, newest first. */
   #known: SharedLease[] = [];
+  /** When a denied write last stopped the sharing of a lease. */
+  #deniedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -96,6 +100,14 @@ export class SharedLeases {
     this.#known = this.#known.filter((known) => known !== lease);
   }
 
+  /** Stops sharing the lease of a denied write, because it may hold a key that the user can no longer write. */
+  noteDenial(lease: SharedLease): void {
+    const nowMs = this.#clock.nowMs();
+    if (nowMs < lease.ignoresDenialsUntilMs) return;
+    this.#deniedAtMs = nowMs;
+    this.forget(lease);
+  }
+
   #grant(lease: LeaseService, seconds: number, call: CallOptions, keysMax: number): SharedLease {
     const made: SharedLease = {
       granted: lease.grant(seconds, {}, call).then(({ id }) => id),
@@ -103,7 +115,7 @@ export class SharedLeases {
       untilWallMs: this.#clock.wallMs() + seconds * 1_000,
       keysMax,
       keyCount: 1,
-      hasKeys: false,
+      ignoresDenialsUntilMs: this.#deniedAtMs + denialIntervalMs,
       pendingOptions: call,
     };
     made.granted.then(
@@ -179,18 +191,17 @@ export async function withTtlLeases(
       for (const [ttl, lease] of taken) leases.set(ttl, await idOf(space, lease, call));
       isUsed = true;
       isUsed = await write(leases);
-      if (isUsed) for (const lease of taken.values()) lease.hasKeys = true;
       return isUsed;
     } catch (error) {
       // After a retry, a rejection says nothing about the earlier attempts.
       if (isDefiniteFailure(error) && call.retry !== 'always') isUsed = false;
       // A shared lease may have been revoked by another client, or lost when the cluster was wiped.
       const old = [...taken.values()].filter(({ keyCount }) => keyCount > 1);
-      // It may also hold a key that the user can no longer write. A retry would repeat a forbidden write indefinitely.
+      // A denied write is not retried, because its own key may be the forbidden one.
       const isDenied = error instanceof KvError && error.code === 'permissionDenied';
-      for (const lease of old)
-        if (isLeaseNotFound(error) || (isDenied && lease.hasKeys)) space.lease.shared.forget(lease);
+      if (isDenied) for (const lease of old) space.lease.shared.noteDenial(lease);
       if (old.length === 0 || !isLeaseNotFound(error)) throw error;
+      for (const lease of old) space.lease.shared.forget(lease);
     } finally {
       if (!isUsed) for (const lease of taken.values()) await revokeUnused(space, lease, call);
     }
