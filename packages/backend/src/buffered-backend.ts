@@ -69,6 +69,8 @@ export class BufferedBackend implements Backend {
   #engine: Engine;
   readonly #buffer = new WriteBuffer();
   readonly #views = new Set<OwnedView>();
+  /** How much each engine's file has grown under views that were canceled. */
+  readonly #canceledBytes = new WeakMap<Engine, number>();
   /** Rows that are pinned for other threads. */
   readonly #pins = new Set<Pin>();
   readonly #defragmenter: Defragmenter;
@@ -216,7 +218,7 @@ export class BufferedBackend implements Backend {
     this.#assertOpen();
     checkViewLimit(this.#views.size, user);
     const engine = this.#engine;
-    const view = new OwnedView(engine.openView(), engine, (closed) => {
+    const view = new OwnedView(engine.openView(), engine, this.#canceledBytes.get(engine) ?? 0, (closed) => {
       this.#views.delete(closed);
       this.#closeUnread();
     });
@@ -292,7 +294,7 @@ export class BufferedBackend implements Backend {
     this.#running = false;
     this.#buffer.settle();
     this.#defragmenter.committed(changes);
-    if (this.#views.size > 0) void this.#limitViews(changes.bytes);
+    if (this.#views.size > 0) void this.#limitViews(changes.putBytes);
     commit.done.resolve();
     this.#startNext();
   }
@@ -308,7 +310,12 @@ export class BufferedBackend implements Backend {
     // A file system that cannot report its free space must not fail backups.
     const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
     const unusedBytes = engine.sizeBytes() - engine.sizeInUseBytes();
-    for (const view of views) if (endangersDisk(view, unusedBytes, freeBytes)) view.cancel();
+    for (const view of views) {
+      if (!this.#views.has(view) || !endangersDisk(view, unusedBytes, freeBytes)) continue;
+      const canceledBytes = view.inheritedBytes + view.grownBytes;
+      this.#canceledBytes.set(engine, Math.max(canceledBytes, this.#canceledBytes.get(engine) ?? 0));
+      view.cancel();
+    }
   }
 
   #fail(commit: PendingCommit, error: unknown): void {
@@ -425,15 +432,17 @@ class Pin implements PinnedRows {
 /** A view that is closed automatically when its backend closes. */
 class OwnedView implements BackendView, ViewCost {
   readonly engine: Engine;
+  readonly inheritedBytes: number;
   writtenBytes = 0;
   readonly #openedAtSizeBytes: number;
   #isCanceled = false;
   readonly #onClose: (view: OwnedView) => void;
   #view: BackendView | undefined;
 
-  constructor(view: BackendView, engine: Engine, onClose: (view: OwnedView) => void) {
+  constructor(view: BackendView, engine: Engine, inheritedBytes: number, onClose: (view: OwnedView) => void) {
     this.#view = view;
     this.engine = engine;
+    this.inheritedBytes = inheritedBytes;
     this.#openedAtSizeBytes = engine.sizeBytes();
     this.#onClose = onClose;
   }
@@ -468,7 +477,6 @@ class OwnedView implements BackendView, ViewCost {
   }
 
   cancel(): void {
-    if (this.#view === undefined) return;
     this.#isCanceled = true;
     this.close();
   }

@@ -14,13 +14,16 @@ test.each([
   { written: 900, grown: 900, unused: 900, free: 1_000, endangers: false },
   { written: 10, grown: 1_000, unused: 1_000, free: 900, endangers: true },
   { written: 10, grown: 1, unused: 1_000, free: 900, endangers: false },
-  { written: 10, grown: 1, unused: 1_000, free: 200, endangers: true },
+  { written: 10, grown: 1, unused: 1_000, free: 25, endangers: false },
+  { written: 10, grown: 1, inherited: 999, unused: 1_000, free: 200, endangers: true },
+  { written: 10, grown: 0, inherited: 999, unused: 1_000, free: 200, endangers: false },
   { written: 50_000, grown: 50_000, unused: 50_000, free: 4_000, endangers: false },
   { written: 10, grown: 0, unused: 2_000, free: 100, endangers: false },
   { written: 1_100, grown: 0, unused: 2_000, free: 100, endangers: true },
   { written: 1_000, grown: 1_000, unused: 1, free: 100, endangers: false },
-])('judges a view by the MiB that it holds and leaves: %o', ({ written, grown, unused, free, endangers }) => {
-  const cost = { writtenBytes: written * mebibyte, grownBytes: grown * mebibyte };
+])('judges a view by the MiB that it holds and leaves: %o', (row) => {
+  const { written, grown, inherited = 0, unused, free, endangers } = row;
+  const cost = { writtenBytes: written * mebibyte, grownBytes: grown * mebibyte, inheritedBytes: inherited * mebibyte };
   expect(endangersDisk(cost, unused * mebibyte, free * mebibyte)).toBe(endangers);
 });
 
@@ -38,6 +41,42 @@ test('cancels slow views before they fill the disk, also when they are retried, 
   expect((await viewUnderWrites(backend, 8)).range(buckets.key, { from: '' })).toHaveLength(1);
   await backend.close();
 });
+
+test('keeps a view while removals free more space than the disk has left', async () => {
+  const backend = await backendOnDisk(() => mebibyte / 2);
+  const keys = Array.from({ length: 5_000 }, (_, i) => String(i).padStart(200, '0'));
+  for (const key of keys) backend.put(buckets.key, key, Buffer.alloc(100));
+  const view = await backend.openView();
+  for (const key of keys) backend.remove(buckets.key, key);
+  await backend.commit().done;
+  await commitTinyWrites(backend, 2);
+  expect(view.range(buckets.key, { from: '' })).toHaveLength(keys.length);
+});
+
+test('keeps retries from filling the disk when commits copy far more than they write', async () => {
+  const backend = await backendOnDisk((sizeBytes) => mebibyte - sizeBytes);
+  for (let attempt = 0; attempt < 3; attempt++) {
+    const view = await backend.openView();
+    await commitTinyWrites(backend, 100);
+    expect(() => view.range(buckets.key, { from: '' })).toThrow(ViewCanceledError);
+  }
+  expect(backend.sizeBytes()).toBeLessThan(0.75 * mebibyte);
+});
+
+async function backendOnDisk(freeBytesAt: (sizeBytes: number) => number): Promise<Backend> {
+  const directory = await mkdtemp(join(tmpdir(), 'quorate-views-'));
+  const freeBytes = async (path: string): Promise<number> => freeBytesAt(statSync(path).size);
+  const backend = await quietFactory(directory, { freeBytes }).open('db');
+  onTestFinished(() => backend.close().then(() => rm(directory, { recursive: true })));
+  return backend;
+}
+
+async function commitTinyWrites(backend: Backend, commits: number): Promise<void> {
+  for (let i = 0; i < commits; i++) {
+    backend.put(buckets.key, 'hot', Buffer.of(i));
+    await backend.commit().done;
+  }
+}
 
 async function viewUnderWrites(backend: Backend, commits: number): Promise<BackendView> {
   const view = await backend.openView();

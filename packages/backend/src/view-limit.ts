@@ -27,8 +27,6 @@ export class TooManyViewsError extends Error {
 
 /** No view is canceled while this much space is left, which is enough for the WAL. */
 const reserveBytesMax = 3 * 1024 ** 3;
-/** Once the file grows, this much stays free whatever a view holds, so that retries cannot fill the disk step by step. */
-const floorBytesMax = 256 * 1024 ** 2;
 
 /** The view was closed to keep the disk from filling up. The store is intact, and the caller can retry. */
 export class ViewCanceledError extends Error {
@@ -46,18 +44,21 @@ export interface ViewCost {
   readonly writtenBytes: number;
   /** How much the file has grown. */
   readonly grownBytes: number;
+  /** How much it grew under views that were canceled earlier. Otherwise, each retry could halve the free space. */
+  readonly inheritedBytes: number;
 }
 
 /**
  * Returns whether a view endangers the disk: it holds more space than writes have left, and that
  * is less than 3 GiB. `unusedBytes` are the free pages of the file, whether reusable or not.
  */
-export function endangersDisk({ writtenBytes, grownBytes }: ViewCost, unusedBytes: number, freeBytes: number): boolean {
-  const heldBytes = Math.min(Math.max(writtenBytes, grownBytes), unusedBytes);
-  const reserveBytes = Math.min(heldBytes, reserveBytesMax);
-  if (grownBytes === 0) return freeBytes + unusedBytes - heldBytes < reserveBytes;
-  // The remaining free pages are held or too scattered, so writes depend on the disk alone.
-  return freeBytes < Math.max(reserveBytes, Math.min(unusedBytes / 2, floorBytesMax));
+export function endangersDisk(cost: ViewCost, unusedBytes: number, freeBytes: number): boolean {
+  const hasGrown = cost.grownBytes > 0;
+  const grownBytes = hasGrown ? cost.inheritedBytes + cost.grownBytes : 0;
+  const heldBytes = Math.min(Math.max(cost.writtenBytes, grownBytes), unusedBytes);
+  // Once the file grows, the remaining free pages are held or too scattered, so writes depend on the disk alone.
+  const reusableBytes = hasGrown ? 0 : unusedBytes - heldBytes;
+  return freeBytes + reusableBytes < Math.min(heldBytes, reserveBytesMax);
 }
 
 /** Throws TooManyViewsError if `open` views have reached the limit for `user`. */
