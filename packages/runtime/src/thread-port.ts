@@ -3,6 +3,7 @@
  * unsuitable, because Node.js and preloads post their own messages there, as under `node --watch`.
  */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { Fifo } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 
 export interface ThreadPort<Sent> {
@@ -31,7 +32,7 @@ export function parentThread<Data, Received, Sent>(): ParentThread<Data, Receive
   return {
     data,
     post: (message, transfer) => port.postMessage(message, transfer),
-    listen: (receive) => void port.on('message', new Inbox(receive).push),
+    listen: (receive) => void port.on('message', new Inbox(receive, 'together').push),
   };
 }
 
@@ -66,30 +67,39 @@ const parent = (({ port, data }) => ({
  */
 export class Inbox<Message> {
   readonly #receive: (message: Message) => void;
-  #held: Message[] = [];
+  readonly #isSeparate: boolean;
+  /** Each is wrapped, because a message can be undefined. */
+  readonly #held = new Fifo<[Message]>();
   #isHolding = false;
 
-  /** `receive` must not throw. */
-  constructor(receive: (message: Message) => void) {
+  /**
+   * `receive` must not throw. Held messages that are delivered `together` can share the work that the
+   * first one has scheduled. `separately`, the microtasks of each run before the next is delivered.
+   */
+  constructor(receive: (message: Message) => void, delivery: 'together' | 'separately') {
     this.#receive = receive;
+    this.#isSeparate = delivery === 'separately';
   }
 
   readonly push = (message: Message): void => {
+    if (this.#isSeparate) nodeClock.soon(this.#deliverNext);
+    else if (!this.#isHolding) nodeClock.soon(this.flush);
     if (this.#isHolding) {
-      this.#held.push(message);
+      this.#held.push([message]);
       return;
     }
     this.#isHolding = true;
-    nodeClock.soon(this.flush);
     this.#receive(message);
   };
 
   /** Delivers the held messages. */
   readonly flush = (): void => {
-    this.#isHolding = false;
-    const held = this.#held;
-    if (held.length === 0) return;
-    this.#held = [];
-    for (const message of held) this.#receive(message);
+    while (this.#isHolding) this.#deliverNext();
+  };
+
+  /** Runs once per message. The first message was not held, so the last run finds none. */
+  readonly #deliverNext = (): void => {
+    if (this.#held.length === 0) this.#isHolding = false;
+    else this.#receive(this.#held.shift()![0]);
   };
 }

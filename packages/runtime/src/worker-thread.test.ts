@@ -33,6 +33,40 @@ describe('the channel', () => {
     expect(await run({ source })).toEqual([...Array.from({ length: 3_000 }, (_, i) => i), 'bug']);
   });
 
+  test('delivers messages that are undefined', async () => {
+    const source = `for (let i = 0; i < 100; i++) parent.post(undefined);`;
+    expect(await run({ source })).toEqual([...Array(100).fill(undefined), 'it exited with code 0']);
+  });
+
+  test('runs the microtasks of a message before it delivers the next', async () => {
+    const hasSent = new Int32Array(new SharedArrayBuffer(4));
+    const source = `
+      for (let i = 0; i < 4; i++) parent.post(i);
+      parent.listen(() => {});
+      Atomics.store(parent.data, 0, 1);
+      Atomics.notify(parent.data, 0);`;
+    const steps: string[] = [];
+    const done = new Deferred<void>();
+    const receive = async (message: number): Promise<void> => {
+      steps.push(`received ${message}`);
+      // The other messages queue up in the port.
+      Atomics.wait(hasSent, 0, 0);
+      for (let i = 0; i < 10; i++) await undefined;
+      steps.push(`handled ${message}`);
+      if (message === 3) done.resolve();
+    };
+    const worker = startWorkerThread({
+      name: 'test',
+      program: { source },
+      data: hasSent,
+      receive,
+      exited: done.reject,
+    });
+    onTestFinished(worker.terminate);
+    await done.promise;
+    expect(steps).toEqual([0, 1, 2, 3].flatMap((i) => [`received ${i}`, `handled ${i}`]));
+  });
+
   test.each(['parent', 'worker'])(
     'lets the event loop of the %s run although its port is never empty',
     async (side) => {

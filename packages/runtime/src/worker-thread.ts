@@ -54,7 +54,8 @@ export function startWorkerThread<Sent, Received>(options: WorkerThreadOptions<R
     workerData: { port: workerPort, data } satisfies ThreadSetup,
     transferList: [workerPort],
   });
-  const inbox = new Inbox(receive);
+  // A response must not overtake an earlier watch event, which takes more microtasks to reach its reader.
+  const inbox = new Inbox(receive, 'separately');
   let failure: Error | undefined;
   let isTerminated = false;
   port.on('message', inbox.push);
