@@ -286,9 +286,10 @@ export class ThreadChannel implements Channel, InProcessChannel {
 
   #releaseCanceled(sizeBytes: number): void {
     this.#canceledBytes -= sizeBytes;
-    this.#releaseWindow(sizeBytes);
+    // Reads go first, because they must not see a write that started after them.
     while (this.#waitingReads.length > 0 && this.#canceledBytes < this.#writeWindowBytes)
       this.#sendNext(this.#waitingReads);
+    this.#releaseWindow(sizeBytes);
   }
 
   #releaseWindow(sizeBytes: number): void {

@@ -245,6 +245,21 @@ describe('calls', () => {
     expect(served).toEqual([...fillingWindow, 100, 101]);
   });
 
+  test('a read that waits behind canceled calls is sent before a later write', async () => {
+    const served: string[] = [];
+    const methods = ['/read', putPath].map((path) =>
+      rawMethod(path, { kind: 'unary', handler: () => void served.push(path) }),
+    );
+    const { replica, run } = await connect(methods);
+    const controller = new AbortController();
+    const aborted = { ...noLimits, signal: controller.signal };
+    void failureOf(replica.channel.unary('/other', Buffer.alloc(writeWindowBytes), aborted));
+    controller.abort();
+    for (const { path } of methods) void replica.channel.unary(path, Buffer.alloc(1), noLimits);
+    await run();
+    expect(served).toEqual(['/read', putPath]);
+  });
+
   test('a waiting write is not sent after its deadline, even if its timer is late', async () => {
     const { clock, run, toThread, served, start } = await stalled(putPath);
     for (const i of fillingWindow) void start(i);
