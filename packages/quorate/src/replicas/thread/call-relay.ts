@@ -2,6 +2,7 @@
 import { TransientMap, Wakeup } from '@quorate/base';
 import type { Attempt, BidiStream } from '@quorate/client/internal';
 import type { Replica } from '@quorate/fleet';
+import { orderedWritePaths } from '@quorate/proto';
 import { MemberChannel, type Relay, type RelayedCall } from '@quorate/server';
 import { copyError } from './error-copy.ts';
 import { FrameKind, type FrameReader, type FrameWriter } from './frames.ts';
@@ -64,6 +65,8 @@ export class CallRelay implements Relay {
     const kind = isHeld ? FrameKind.heldResponse : FrameKind.response;
     if (isHeld) this.#calls.set(call.id, call);
     else this.#calls.delete(call.id);
+    // The write's watch events are counted later in this turn. Until then, a cache hit would overtake them.
+    if (orderedWritePaths.has(call.path)) this.#writer.delayUntilFlush();
     if (Buffer.isBuffer(response)) this.#writer.write(kind, call.id, response);
     else if (response.length === 1) this.#writer.handOver(kind, call.id, response[0]!);
     else this.#writer.writeAlone(kind, call.id, response);

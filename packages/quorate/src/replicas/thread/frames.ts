@@ -54,6 +54,8 @@ export class FrameWriter {
   #length = 0;
   #values: unknown[] = [];
   #isFlushDue = false;
+  /** The complete batches that wait for the end of the turn. Undefined while they are posted immediately. */
+  #delayed: Batch[] | undefined;
 
   /** `onFirstFrame` must arrange for a call of {@link flush} at the end of the turn. */
   constructor(port: BatchPort, onFirstFrame: () => void) {
@@ -103,8 +105,16 @@ export class FrameWriter {
     this.#values.push(value);
   }
 
+  /** Posts nothing before the next {@link flush}, not even a full batch. */
+  delayUntilFlush(): void {
+    this.#delayed ??= [];
+  }
+
   flush(): void {
+    const delayed = this.#delayed;
+    this.#delayed = undefined;
     this.#isFlushDue = false;
+    if (delayed !== undefined) for (const batch of delayed) this.#port.post(batch);
     this.#post();
   }
 
@@ -116,7 +126,7 @@ export class FrameWriter {
 
   #postAlone(frame: Uint8Array<ArrayBuffer>): void {
     this.#post();
-    this.#port.post([frame]);
+    this.#postBatch([frame]);
     this.#requestFlush();
   }
 
@@ -125,7 +135,12 @@ export class FrameWriter {
     const batch: Batch = [this.#bytes.slice(0, this.#length), ...this.#values];
     this.#length = 0;
     if (batch.length > 1) this.#values = [];
-    this.#port.post(batch);
+    this.#postBatch(batch);
+  }
+
+  #postBatch(batch: Batch): void {
+    if (this.#delayed === undefined) this.#port.post(batch);
+    else this.#delayed.push(batch);
   }
 }
 

@@ -155,6 +155,20 @@ describe('calls', () => {
     expect(received.map(({ buffer }) => buffer === received[0]!.buffer)).toEqual([true, false, true]);
   });
 
+  test.each([
+    [putPath, 0],
+    ['/read', 1],
+  ])('a large response of %s posts %i batches before its turn ends', async (path, earlyCount) => {
+    const { calls, method } = manualMethod(path);
+    const { replica, run, toApplication } = await connect([method]);
+    const response = replica.channel.unary(path, Buffer.alloc(0), noLimits);
+    await run();
+    calls[0]!.reply.encoded(Buffer.alloc(100_000));
+    expect(toApplication.batches.length).toBe(earlyCount);
+    await run();
+    expect((await response).length).toBe(100_000);
+  });
+
   test('a caller resumes with a status that is as new as its response', async () => {
     const { calls, method } = manualMethod('/move');
     const { replica, run, status } = await connect([method]);
