@@ -211,6 +211,12 @@ describe('a directory whose cluster has gone on without it', () => {
     ]);
   });
 
+  test('identifies a successor that shows no members by the member that responded', () => {
+    const replaying = { ...recovered, members: [], removedIds: [] };
+    const decision = decideStart(directoryOf(own), fleet(), { ...noNeighbors, running: [replaying] }, kvdSettingNames);
+    expect(decision).toMatchObject({ successor: { epoch: 50, members: [{ id: 3n, incarnation: 13n }] } });
+  });
+
   test.each([recovered, remover])('ignores a forced copy at an address that is not listed', (copy) => {
     const unlisted = { ...copy, isListed: false };
     expect([decide(own, fleet(), { running: [unlisted] }), whileRunning(own, unlisted)]).toEqual(['start', 'start']);

@@ -4,7 +4,7 @@
  * outcomes.
  */
 import { formatId, noMember } from '@quorate/base';
-import type { Member } from '@quorate/proto';
+import { type Member, PeerMember } from '@quorate/proto';
 import {
   type FaultKind,
   isEarlierEpoch,
@@ -240,7 +240,10 @@ function checkSuccessors(
   const advice = isFleet(settings)
     ? ''
     : `. Keep this directory, and start the member on an empty ${names.dataDir} with ${names.rejoinAfterDataLoss}`;
-  const successor = { epoch: witness.epoch ?? unknownEpoch, members: knownMembersOf(witness.members) };
+  // A member that replays its log or installs a snapshot shows only its identity.
+  const identity = PeerMember.create({ id: witness.memberId, incarnation: witness.incarnation });
+  const members = knownMembersOf(witness.members.length > 0 ? witness.members : [identity]);
+  const successor = { epoch: witness.epoch ?? unknownEpoch, members };
   return {
     at: 'quarantine',
     kind: 'diverged',
