@@ -96,7 +96,7 @@ export class PeerLocator {
     // A member that is not listed yet has no other way to learn that it was removed.
     const isMissing = !live.state.members.has(memberId) || (discovers && this.#absences.isAnyAbsent);
     if (!isMissing) this.#searchCount = 0;
-    const isAlone = isUnexpectedlyAlone(this.#lineage(), config);
+    const isAlone = isUnexpectedlyAlone({ ...this.#lineage(), isRecoveryPending: live.isRecoveryPending }, config);
     if (!isMissing && !discovers && !isAlone) return;
     // A sole voter may have opened before all addresses responded.
     const isUnverified = this.#searchedAtMs - this.#startedAtMs < intervalMs && isSoleVoter(this.#lineage());

@@ -19,8 +19,8 @@ const abandonText = 'see "Abandon a recovery, or insist on it" in docs/fleet.md'
 class Scenario {
   readonly fleet: Fleet;
 
-  constructor(seed: number) {
-    this.fleet = new Fleet(contextOf({ seed, size: 3, config: {} }, 0));
+  constructor(seed: number, size: number) {
+    this.fleet = new Fleet(contextOf({ seed, size, config: {} }, 0));
     this.fleet.context.injector.heal();
   }
 
@@ -109,8 +109,8 @@ class Scenario {
   }
 }
 
-async function simulate(seed: number, script: (scenario: Scenario) => Promise<void>): Promise<void> {
-  const scenario = new Scenario(seed);
+async function simulate(seed: number, script: (scenario: Scenario) => Promise<void>, size = 3): Promise<void> {
+  const scenario = new Scenario(seed, size);
   await scenario.fleet.cluster.simulate(() => script(scenario));
 }
 
@@ -222,6 +222,28 @@ test.for(['at startup', 'while it runs'])('an abandoned recovery yields to a ser
     expect(await s.stored(s.start(survivor.spec))).toEqual(['open', expect.any(Number)]);
   }),
 );
+
+test('a recovery with one seat polls every second until its first write', () =>
+  simulate(
+    1,
+    async (s) => {
+      const survivor = s.start();
+      await s.put(survivor, 'open');
+      await s.choose(survivor);
+      await s.force(survivor);
+      const recovered = s.start(survivor.spec);
+      await s.sleep(30_000);
+
+      const polls = vi.spyOn(recovered, 'resolve');
+      await s.sleep(10_000);
+      expect(polls.mock.calls.length).toBeGreaterThanOrEqual(7);
+      await s.put(recovered, 'paid');
+      polls.mockClear();
+      await s.sleep(10_000);
+      expect(polls.mock.calls.length).toBeLessThanOrEqual(2);
+    },
+    1,
+  ));
 
 test('a second recovery supersedes the voters that the first one has replaced, even before its first write', () =>
   simulate(9, async (s) => {
