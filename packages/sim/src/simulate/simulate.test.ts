@@ -569,6 +569,23 @@ describe('services', () => {
 });
 
 describe('a fake that is not a service', () => {
+  test.each(['exit', 'crash'])('can abort its interval after the %s of its caller', async (end) => {
+    const texts = warnings();
+    const run: SimulateOptions<void>['run'] = async ({ spawn, faults }) => {
+      const stop = new AbortController();
+      let polling: Promise<unknown> | undefined;
+      await spawn('worker', () => {
+        if (polling !== undefined) return;
+        polling = timerPromises.setInterval(60_000, 0, { signal: stop.signal }).next();
+        if (end === 'crash') faults.crash('worker', 100);
+      });
+      stop.abort();
+      expect(await polling!.catch((error: unknown) => error)).toMatchObject({ name: 'AbortError' });
+    };
+    await simulate({ ...calm, timeLimitMs: 2_000, run });
+    expect(texts).toHaveLength(end === 'crash' ? 1 : 0);
+  });
+
   /** Crashes a process during a call, and returns which of its starts got a response. */
   async function responsesOf(createFake: () => () => Promise<unknown>): Promise<number[]> {
     let responses: number[] = [];

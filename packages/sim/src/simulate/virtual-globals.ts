@@ -93,8 +93,9 @@ export function replaceTimers(patches: Patches): void {
       const timer = start(current, 'interval', () => ticks.emit('tick'), ms, []);
       const signal = options?.signal;
       const stop = new AbortController();
-      // The native promises of `on` would let another process resume a crashed or paused one.
-      const abort = current.process.guard(() => stop.abort(signal?.reason));
+      let abort!: (event: Event) => void;
+      // Unlike the native promises of `on`, this one is guarded when another process settles it.
+      void new Promise((resolve) => (abort = resolve)).then(() => stop.abort(signal?.reason));
       if (signal?.aborted === true) stop.abort(signal.reason);
       signal?.addEventListener('abort', abort);
       try {
