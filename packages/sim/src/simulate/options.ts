@@ -103,7 +103,10 @@ export interface SimulateOptions<Result = unknown, Embedded extends boolean = fa
    * clock can jump forward or backward within this bound. Default: 0.
    */
   readonly clockSkewMs?: number | undefined;
-  /** Virtual time after which a seed fails as stuck, in milliseconds. Default: 600,000. */
+  /**
+   * Virtual time after which a seed fails as stuck, in milliseconds. Each random process pause that
+   * the seed plans adds `longestFaultMs`. Default: 600,000.
+   */
   readonly timeLimitMs?: number | undefined;
   /**
    * Stops the simulation after the current seed. It rejects with the signal's reason, or with the

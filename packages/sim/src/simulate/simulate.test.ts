@@ -809,6 +809,16 @@ describe('scripted faults', () => {
 });
 
 describe('a pause', () => {
+  test('extends the time limit if it is random', async () => {
+    const run: SimulateOptions<void>['run'] = ({ spawn, service }) => {
+      const mail = service('mail', { send() {} });
+      return spawn('app', () => mail.send());
+    };
+    const limits = { longestFaultMs: 2_000, timeLimitMs: 2_000 };
+    const { virtualMs } = await simulate({ members: 1, seed: 2, faults: ['process-pause'], ...limits, run });
+    expect(virtualMs).toBeGreaterThan(2_000);
+  });
+
   /** Returns the longest time by which a process's timer was late when `check` began. */
   async function delayAtCheckMs(options: Omit<SimulateOptions, 'run' | 'check'>): Promise<number> {
     let longestMs = 0;
