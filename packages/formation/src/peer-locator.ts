@@ -166,8 +166,10 @@ export class PeerLocator {
   }
 
   #reportUnlocated(found: readonly FoundReplica[]): void {
-    const { addresses, consensus, runtime } = this.#options;
-    const isAlone = found.length === 0 && !addresses.isTrusted && consensus.leadership.leader === noMember;
+    const { addresses, config, consensus, runtime } = this.#options;
+    // A new learner trusts no list either, because none has it yet.
+    const isUnlocated = !addresses.isTrusted && isMovedReplica(this.#lineage(), config);
+    const isAlone = found.length === 0 && isUnlocated && consensus.leadership.leader === noMember;
     const problem = {
       level: 'error',
       message: 'this replica has a new address, and cluster.join leads to no other running member',
