@@ -15,5 +15,6 @@ export { type ImportClusterOptions, type ImportedCluster, importCluster } from '
 export { type ImportDataDirOptions, importDataDir } from './import/import-data-dir.ts';
 export { backupFileStatus } from './restore/backup-status.ts';
 export { backupFileHash } from './restore/file-hash.ts';
+export { restoreBackup } from './restore/restore.ts';
 export { type RestoreDataDirOptions, restoreDataDir } from './restore/restore-data-dir.ts';
 export { type VerifyDataDirOptions, verifyDataDir } from './verify/verify-data-dir.ts';
