@@ -383,6 +383,12 @@ export abstract class ClientWorkload implements Workload {
     return { signal: abort.signal };
   }
 
+  /** Sometimes returns a promise that never settles, for the callback of a call that `limits` will stop. */
+  protected drawHang({ timeoutMs, signal }: Limits): Promise<never> | undefined {
+    const mayHang = (timeoutMs ?? signal) !== undefined && this.phase === 'faults' && this.calm === undefined;
+    return mayHang && chance(this.random, 10) ? new Promise(() => {}) : undefined;
+  }
+
   /** Returns a string that is unique in this workload. */
   protected newId({ id }: Actor): string {
     return `${id}.${++this.#idCount}`;

@@ -42,16 +42,17 @@ export class Updates extends ClientWorkload {
     const id = this.newId(actor);
     const floor = this.#lengths.get(key) ?? 0;
     const rejection = chance(this.random, 30) ? new Aborted() : undefined;
+    const limits = this.limits(actor);
     let seen = 0;
     let runs = 0;
-    const append = (list: string[] = []): string[] => {
+    const append = (list: string[] = []): string[] | Promise<never> => {
       this.#conflict(++runs > 1);
       seen = list.length;
       if (rejection !== undefined) throw rejection;
-      return [...list, id];
+      return this.drawHang(limits) ?? [...list, id];
     };
     try {
-      const update = actor.space.json.update<string[]>(key, append, this.limits(actor));
+      const update = actor.space.json.update<string[]>(key, append, limits);
       const list = await this.promptly(3 * promptMs, 'an update', update);
       const stored = listOf(this.history.live.get(key));
       const isStored = list.at(-1) === id && list.every((item, i) => item === stored[i]);
@@ -69,6 +70,7 @@ export class Updates extends ClientWorkload {
     const isolation = pick(this.random, ['serializableSnapshot', 'serializable', 'repeatableReads'] as const);
     const keys = shuffled(this.random, cells).slice(this.random.below(2));
     const prefetch = cells.filter(() => chance(this.random, 20));
+    const limits = this.limits(actor);
     const body = async (atomic: Atomic): Promise<string> => {
       const reads: Reads = {};
       const read = async (key: string): Promise<void> => {
@@ -83,10 +85,10 @@ export class Updates extends ClientWorkload {
       }
       const commit = JSON.stringify({ id, reads });
       atomic.text.put('commit', commit);
-      return commit;
+      return this.drawHang(limits) ?? commit;
     };
     try {
-      const commit = await atomically(actor.space, body, { ...this.limits(actor), isolation, prefetch });
+      const commit = await atomically(actor.space, body, { ...limits, isolation, prefetch });
       const isStored = this.history.changes.some(({ value }) => value === commit);
       this.expect(isStored, () => `transaction ${id} returned the result of an attempt that did not commit`);
     } catch (error) {
