@@ -241,6 +241,18 @@ describe('atomically', () => {
     expect(aborted).toMatchObject({ reason: { message: 'enough' } });
   });
 
+  test('a transaction whose retry is blocked ends its turn at its timeout', async () => {
+    const { cluster, clock, client } = setup();
+    const stuck = async (atomic: Atomic): Promise<void> => {
+      if ((await increment(atomic, 'n')) === 1) cluster.put('n', '10');
+      else await sleep(clock, 60_000);
+    };
+    await clock.outcome(atomically(client, stuck, { timeoutMs: 100 }));
+    const add = () => atomically(client, (atomic) => increment(atomic, 'n'), { timeoutMs: 100 });
+    await clock.outcome(Promise.all([add(), add(), add()]));
+    expect(cluster.state).toEqual({ n: '13' });
+  });
+
   test('a transaction whose callback is blocked times out and writes nothing', async () => {
     const { cluster, clock, client } = setup();
     const stuck = async (atomic: Atomic): Promise<void> => {

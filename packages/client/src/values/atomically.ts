@@ -129,6 +129,8 @@ export async function atomically<T>(
         known = conflict;
         if (turn !== undefined) continue;
         turn = await space.kv.turns.take(attempt.keys, { clock: space.clock, signal });
+        // A callback that hangs must not delay other transactions after its timeout.
+        signal.addEventListener('abort', turn.end);
         if (turn.hasWaited) known = await fetchAll(space, [...conflict.pairs.keys()], reading);
       }
     } finally {
