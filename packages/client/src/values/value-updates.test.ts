@@ -240,6 +240,19 @@ describe('Values.update', () => {
     expect([await results, cluster.state]).toEqual([['timeout', 1, undefined], { n: '1' }]);
   });
 
+  test('skips an update that times out while an earlier function of its batch runs', async () => {
+    const { cluster, client } = setUp();
+    const updates = [
+      client.json.update<number>('n', plusOne),
+      client.json.update<number>('n', () => new Promise(() => {}), { timeoutMs: 1_000 }),
+      client.json.update<number>('n', () => 100, { timeoutMs: 100 }),
+      client.json.update<number>('n', plusOne),
+    ];
+    const results = Promise.all(updates.map((update) => update.catch(() => 'timeout')));
+    await cluster.clock.outcome(results);
+    expect([await results, cluster.state]).toEqual([[1, 'timeout', 'timeout', 2], { n: '2' }]);
+  });
+
   test('rejects only the update of a batch that makes the value too large', async () => {
     const { cluster, client } = setUp();
     const results = ['a', 'b', 'x'.repeat(3_000_000), 'c'].map((part) =>

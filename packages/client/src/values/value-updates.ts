@@ -205,7 +205,12 @@ export class ValueUpdates<Base> {
     let value = current;
     let isChanged = false;
     const outcomes: Outcome<Base>[] = [];
-    for (const { change, context, done } of changes) {
+    for (const { change, context, done, isAbandoned } of changes) {
+      // The caller may have been rejected while an earlier change ran.
+      if (isAbandoned) {
+        outcomes.push({ error: undefined });
+        continue;
+      }
       try {
         // Decode or copy the value for each change, because a change may mutate its argument.
         const own = value !== undefined && this.#codec === bytesCodec ? Buffer.from(value) : value;
