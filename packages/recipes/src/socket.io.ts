@@ -77,6 +77,9 @@ const uncountedUid = 'emitter';
 /** How long `close` waits for the responses to requests that the discovery has delayed. */
 const drainTimeoutMs = 1_000;
 
+/** How many closed replicas an adapter remembers. It forgets the oldest first. */
+const closedUidsMax = 100;
+
 const optionNames: OptionTable<AdapterOptions> = {
   name: true,
   heartbeatInterval: 'number',
@@ -130,6 +133,8 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   readonly #recipients = new Set<Recipients>();
   /** The unsettled requests that began during the discovery. */
   readonly #delayedRequests = new Set<Promise<unknown>>();
+  /** Replicas of 0.12.0 keep using their uid after their close notice. */
+  #closedUids: string[] = [];
 
   constructor(nsp: SocketNamespace, db: ValueSpace, channel: string, options: AdapterOptions) {
     const { name: _, onGap, onProblem, ...heartbeats } = options;
@@ -321,6 +326,9 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
       warn(`the Socket.IO adapter skipped a malformed message on the channel ${JSON.stringify(this.#channel)}`);
       return;
     }
+    if (this.#closedUids.includes(message.uid)) message.uid = uncountedUid;
+    else if (message.type === MessageType.ADAPTER_CLOSE)
+      this.#closedUids = [...this.#closedUids, message.uid].slice(-closedUidsMax);
     for (const recipients of this.#recipients) recipients.observe(message, revision);
     const isAnnouncement = message.type === MessageType.INITIAL_HEARTBEAT;
     if (message.uid === this.uid) {
