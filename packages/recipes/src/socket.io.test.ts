@@ -347,6 +347,15 @@ describe('a new namespace', () => {
     expect(await Promise.race([adapter.serverCount(), new Promise((resolve) => setImmediate(resolve))])).toBe(1);
   });
 
+  test('counts only itself for a local broadcast with acknowledgments', async () => {
+    const cluster = new MiniCluster();
+    await startPair(cluster);
+    const { adapter } = startReplica(cluster, 'c');
+    const flags = { local: true, timeout: 800 };
+    adapter.broadcastWithAck({ data: ['hello'] }, { ...everyone, flags }, vi.fn(), vi.fn());
+    expect(await cluster.clock.settle(Promise.all([adapter.serverCount(), adapter.serverCount()]))).toEqual([1, 3]);
+  });
+
   test('stops waiting in an outage, and never waits with the local flag', async () => {
     const cluster = new MiniCluster();
     cluster.network.dropsRequest = () => true;

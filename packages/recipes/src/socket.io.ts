@@ -201,7 +201,9 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   override async serverCount(): Promise<number> {
     const waitMs = (this.#ackTimeoutMs ?? Number.POSITIVE_INFINITY) / 2;
     const requestId = this.#ackRequestId;
+    const isLocalBroadcast = this.#ackTimeoutMs !== undefined && requestId === undefined;
     this.#ackTimeoutMs = this.#ackRequestId = undefined;
+    if (isLocalBroadcast) return 1;
     if (this.#discovery.isComplete || waitMs === 0) return super.serverCount();
     const recipients = requestId === undefined ? undefined : new Recipients(requestId);
     if (recipients) this.#recipients.add(recipients);
