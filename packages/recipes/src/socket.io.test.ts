@@ -333,6 +333,17 @@ describe('a new namespace', () => {
     expect([onResult.mock.calls, await cluster.clock.settle(b.adapter.serverCount())]).toEqual([[[null, ['b']]], 1]);
   });
 
+  test('ignores a server-side event while close waits for a response', async () => {
+    const cluster = new MiniCluster();
+    const [a, b] = await startDiscoveringPair(cluster);
+    for (const { adapter } of [a, b]) adapter.nsp._onServerSideEmit = vi.fn();
+    a.adapter.serverSideEmit(['id', vi.fn()]);
+    void a.adapter.close();
+    b.adapter.serverSideEmit(['event']);
+    await cluster.clock.run(100);
+    expect([a, b].map(({ adapter }) => adapter.nsp._onServerSideEmit.mock.calls.length)).toEqual([0, 1]);
+  });
+
   test('closes after a second if a waiting request gets no response', async () => {
     const cluster = new MiniCluster();
     const [a, b] = await startDiscoveringPair(cluster);

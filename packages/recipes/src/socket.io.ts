@@ -331,6 +331,8 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
     if (this.#closedUids.includes(message.uid)) message.uid = uncountedUid;
     else if (message.type === MessageType.ADAPTER_CLOSE)
       this.#closedUids = [...this.#closedUids, message.uid].slice(-closedUidsMax);
+    // A namespace that has replaced this one receives the event too.
+    if (this.#closing && message.type === MessageType.SERVER_SIDE_EMIT && !message.data.requestId) return;
     for (const recipients of this.#recipients) recipients.observe(message, revision);
     const isAnnouncement = message.type === MessageType.INITIAL_HEARTBEAT;
     if (message.uid === this.uid) {
