@@ -152,6 +152,8 @@ const metricsLimits = new WeakSet<Limits>();
  */
 // biome-ignore lint/suspicious/noExplicitAny: data of type unknown would need a cast.
 export class Queue<Data = any> {
+  /** The completed jobs, if workers keep them. */
+  declare readonly history: JobHistory<Data>;
   /** @internal Covers the workers that this object has started. */
   readonly attemptCounts: AttemptCounts = { completed: 0, failed: 0 };
   readonly #db: ValueSpace;
@@ -159,7 +161,6 @@ export class Queue<Data = any> {
   readonly #options: QueueOptions;
   readonly #producer: Producer;
   readonly #admin: JobAdmin<Data>;
-  readonly #history: JobHistory<Data>;
   readonly #warnings = new Set<string>();
 
   /** Queues with the same name share their jobs, across all processes. */
@@ -173,17 +174,8 @@ export class Queue<Data = any> {
     this.#keys = new QueueKeys(checkName('a queue', name));
     this.#producer = new Producer(db, this.#keys, keepsCompleted(this.#options));
     this.#admin = new JobAdmin(db, this.#keys);
-    this.#history = new JobHistory(db, this.#keys);
-  }
-
-  /** The completed jobs, if workers keep them. */
-  get history(): JobHistory<Data> {
-    return this.#history;
-  }
-
-  /** @internal Subclasses may assign a member of this name, to an instance or to their prototype. */
-  set history(value: JobHistory<Data>) {
-    Object.defineProperty(this, 'history', { value, writable: true, enumerable: true, configurable: true });
+    // A subclass may have a method or an accessor of this name.
+    if (!Reflect.has(this, 'history')) this.history = new JobHistory(db, this.#keys);
   }
 
   /**

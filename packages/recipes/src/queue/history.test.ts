@@ -182,6 +182,11 @@ describe('the history', () => {
     expect({ ...Object.assign(new Queue(db, 'tasks'), { history: 'field' }) }).toHaveProperty('history', 'field');
   });
 
+  test('is not on the prototype, whose members applications wrap and mock as methods', () => {
+    const members = Object.entries(Object.getOwnPropertyDescriptors(Queue.prototype));
+    expect(members.filter(([, { value }]) => typeof value !== 'function')).toEqual([]);
+  });
+
   test('is cleared separately, also in a full store', async () => {
     const { cluster, clock, queue, work, jobKeys } = setUp();
     await queue.addAll(range(3), { optionsFor: (job) => ({ id: `${job}` }) });
