@@ -46,17 +46,19 @@ const { range, put, deleteRange, txn, compact } = kvService.methods;
 export class Kv {
   /** @internal Queues for transactions that have conflicted. */
   readonly turns: ConflictQueues;
+  /** @internal See `Caller.storeReplacedAtMs`. An application's wrapper or mock may lack it. */
+  readonly storeReplacement?: { readonly atMs: number };
   readonly #caller: Caller;
 
   /** @internal */
   constructor(caller: Caller) {
     this.#caller = caller;
     this.turns = caller.turns ?? new ConflictQueues();
-  }
-
-  /** @internal See `Caller.storeReplacedAtMs`. */
-  get storeReplacedAtMs(): number {
-    return this.#caller.storeReplacedAtMs ?? 0;
+    this.storeReplacement = {
+      get atMs() {
+        return caller.storeReplacedAtMs ?? 0;
+      },
+    };
   }
 
   /** Reads a key or a range of keys. */

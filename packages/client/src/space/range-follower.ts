@@ -84,7 +84,7 @@ export class RangeFollower {
     this.#revision = undefined;
     while (this.#revision === undefined) {
       try {
-        const { storeReplacedAtMs } = this.#space.kv;
+        const storeReplacedAtMs = this.#space.kv.storeReplacement?.atMs ?? 0;
         this.#header = await this.#consumer.load(call);
         this.#storeReplacedAtMs = storeReplacedAtMs;
         this.#reach(this.#header.revision);
@@ -153,7 +153,7 @@ export class RangeFollower {
   }
 
   get #isStoreReplaced(): boolean {
-    return this.#space.kv.storeReplacedAtMs > this.#storeReplacedAtMs;
+    return (this.#space.kv.storeReplacement?.atMs ?? 0) > this.#storeReplacedAtMs;
   }
 
   get #range(): KeyRange {
