@@ -24,7 +24,14 @@ import type { Bucket } from './buckets.ts';
 import { type Copies, Defragmenter } from './defragmenter.ts';
 import type { Engine } from './engine.ts';
 import { type RowCursor, takeRows, visitRows } from './row-cursor.ts';
-import { checkViewLimit, endangersDisk, ViewCanceledError, type ViewCost, type ViewUser } from './view-limit.ts';
+import {
+  checkViewLimit,
+  commitBytesMax,
+  endangersDisk,
+  ViewCanceledError,
+  type ViewCost,
+  type ViewUser,
+} from './view-limit.ts';
 import { type ChangeSet, WriteBuffer } from './write-buffer.ts';
 
 /**
@@ -294,19 +301,22 @@ export class BufferedBackend implements Backend {
     this.#running = false;
     this.#buffer.settle();
     this.#defragmenter.committed(changes);
-    if (this.#views.size > 0) void this.#limitViews(changes.putBytes);
+    if (this.#views.size > 0) void this.#limitViews(changes);
     commit.done.resolve();
     this.#startNext();
   }
 
   /** Charges a commit to the open views, and cancels those that endanger the disk. */
-  async #limitViews(writtenBytes: number): Promise<void> {
+  async #limitViews({ putBytes, count }: ChangeSet): Promise<void> {
     const { freeBytes: measure } = this.#options;
     if (measure === undefined) return;
     const engine = this.#engine;
     // The file of a replaced engine no longer grows.
     const views = [...this.#views].filter((view) => view.engine === engine);
-    for (const view of views) view.writtenBytes += writtenBytes;
+    for (const view of views) {
+      view.writtenBytes += putBytes;
+      view.allocatedBytesMax += commitBytesMax(putBytes, count);
+    }
     // A file system that cannot report its free space must not fail backups.
     const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
     const unusedBytes = engine.sizeBytes() - engine.sizeInUseBytes();
@@ -434,6 +444,7 @@ class OwnedView implements BackendView, ViewCost {
   readonly engine: Engine;
   readonly inheritedBytes: number;
   writtenBytes = 0;
+  allocatedBytesMax = 0;
   readonly #openedAtSizeBytes: number;
   #isCanceled = false;
   readonly #onClose: (view: OwnedView) => void;

@@ -16,14 +16,20 @@ test.each([
   { written: 10, grown: 1, unused: 1_000, free: 900, endangers: false },
   { written: 10, grown: 1, unused: 1_000, free: 25, endangers: false },
   { written: 10, grown: 1, inherited: 999, unused: 1_000, free: 200, endangers: true },
+  { written: 10, grown: 1, inherited: 999, allocated: 20, unused: 1_000, free: 200, endangers: false },
   { written: 10, grown: 0, inherited: 999, unused: 1_000, free: 200, endangers: false },
   { written: 50_000, grown: 50_000, unused: 50_000, free: 4_000, endangers: false },
   { written: 10, grown: 0, unused: 2_000, free: 100, endangers: false },
   { written: 1_100, grown: 0, unused: 2_000, free: 100, endangers: true },
   { written: 1_000, grown: 1_000, unused: 1, free: 100, endangers: false },
 ])('judges a view by the MiB that it holds and leaves: %o', (row) => {
-  const { written, grown, inherited = 0, unused, free, endangers } = row;
-  const cost = { writtenBytes: written * mebibyte, grownBytes: grown * mebibyte, inheritedBytes: inherited * mebibyte };
+  const { written, grown, inherited = 0, allocated = inherited, unused, free, endangers } = row;
+  const cost = {
+    writtenBytes: written * mebibyte,
+    grownBytes: grown * mebibyte,
+    inheritedBytes: inherited * mebibyte,
+    allocatedBytesMax: allocated * mebibyte,
+  };
   expect(endangersDisk(cost, unused * mebibyte, free * mebibyte)).toBe(endangers);
 });
 
@@ -61,6 +67,23 @@ test('keeps retries from filling the disk when commits copy far more than they w
     expect(() => view.range(buckets.key, { from: '' })).toThrow(ViewCanceledError);
   }
   expect(backend.sizeBytes()).toBeLessThan(0.75 * mebibyte);
+});
+
+test('keeps a view after a canceled one when a value fits in no run of free pages', async () => {
+  const backend = await backendOnDisk((sizeBytes) => 8 * mebibyte - sizeBytes);
+  const canceled = await backend.openView();
+  for (let i = 0; i < 20; i++) {
+    backend.put(buckets.key, 'hot', Buffer.alloc(mebibyte / 4));
+    backend.put(buckets.key, `kept${i}`, Buffer.alloc(20_000));
+    await backend.commit().done;
+  }
+  expect(() => canceled.range(buckets.key, { from: '' })).toThrow(ViewCanceledError);
+  const view = await backend.openView();
+  const sizeBytes = backend.sizeBytes();
+  backend.put(buckets.key, 'large', Buffer.alloc(mebibyte));
+  await commitTinyWrites(backend, 2);
+  expect(backend.sizeBytes()).toBeGreaterThan(sizeBytes);
+  expect(view.range(buckets.key, { from: '' })).toHaveLength(21);
 });
 
 async function backendOnDisk(freeBytesAt: (sizeBytes: number) => number): Promise<Backend> {

@@ -46,6 +46,13 @@ export interface ViewCost {
   readonly grownBytes: number;
   /** How much it grew under views that were canceled earlier. Otherwise, each retry could halve the free space. */
   readonly inheritedBytes: number;
+  /** The sum of {@link commitBytesMax} over the commits. */
+  readonly allocatedBytesMax: number;
+}
+
+/** Returns a high estimate of the space that a commit allocates: its values, a page per row, and 16 branch and free-list pages. */
+export function commitBytesMax(putBytes: number, rows: number): number {
+  return putBytes + (rows + 16) * 4096;
 }
 
 /**
@@ -54,7 +61,9 @@ export interface ViewCost {
  */
 export function endangersDisk(cost: ViewCost, unusedBytes: number, freeBytes: number): boolean {
   const hasGrown = cost.grownBytes > 0;
-  const grownBytes = hasGrown ? cost.inheritedBytes + cost.grownBytes : 0;
+  // A large value can grow the file long before the commits have used up the pages of canceled views.
+  const inheritedBytes = Math.min(cost.inheritedBytes, cost.allocatedBytesMax);
+  const grownBytes = hasGrown ? inheritedBytes + cost.grownBytes : 0;
   const heldBytes = Math.min(Math.max(cost.writtenBytes, grownBytes), unusedBytes);
   // Once the file grows, the remaining free pages are held or too scattered, so writes depend on the disk alone.
   const reusableBytes = hasGrown ? 0 : unusedBytes - heldBytes;
