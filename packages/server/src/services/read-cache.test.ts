@@ -9,7 +9,7 @@ import { SharedIndexes } from '../consensus/shared-indexes.ts';
 import { ReadCache } from './read-cache.ts';
 
 const capacityBytes = 1024 * 1024;
-const attempt = { timeoutMs: undefined, signal: undefined, metadata: { [valuesOnlyHeader]: 'true' } };
+const attempt = { signal: undefined, metadata: { [valuesOnlyHeader]: 'true' } };
 const listener = { decode: RangeResponse.decode, succeeded: () => {}, failed: Promise.reject };
 
 /** Returns a cache with a valid lease, whose member responds immediately. */
@@ -28,10 +28,10 @@ function setUp() {
   };
   const cache = new ReadCache({ clock, channel, indexes, bursts, allocate: Buffer.allocUnsafe, onHit: () => {} });
   /** Returns whether a get is a hit. A miss stores nothing. */
-  const hits = (key: string): boolean => {
+  const hits = (key: string, timeoutMs?: number): boolean => {
     isHit = true;
     const request = RangeRequest.encode(RangeRequest.create({ key: Buffer.from(key) }));
-    void cache.call(kvService.methods.range.path, request, attempt, listener);
+    void cache.call(kvService.methods.range.path, request, { ...attempt, timeoutMs }, listener);
     return isHit;
   };
   /** Reads a key twice, and lets the member respond with a value of `valueBytes`. */
@@ -45,6 +45,12 @@ function setUp() {
   };
   return { clock, bursts, hits, fill };
 }
+
+test('passes on a get that is already past its deadline', () => {
+  const { hits, fill } = setUp();
+  fill('key', 1);
+  expect([1, 0, -1].map((timeoutMs) => hits('key', timeoutMs))).toEqual([true, false, false]);
+});
 
 test('grows to its capacity, and then keeps only the newest records', () => {
   const { clock, hits, fill } = setUp();

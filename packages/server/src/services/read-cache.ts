@@ -164,7 +164,9 @@ class Miss implements AttemptListener {
  * Returns where the key starts in an encoded range request, or undefined unless that is its only
  * field and the caller wants only the value.
  */
-function cacheableKeyStart(request: Buffer, { metadata }: Attempt): number | undefined {
+function cacheableKeyStart(request: Buffer, { metadata, timeoutMs }: Attempt): number | undefined {
+  // The channel decides whether a call that is already past its deadline fails.
+  if (timeoutMs !== undefined && timeoutMs <= 0) return undefined;
   if (metadata[valuesOnlyHeader] !== 'true' || metadata['hasleader'] === 'true' || request[0] !== keyTag)
     return undefined;
   // Two bytes of the length's varint cover keys below 16 KiB.
