@@ -2,6 +2,8 @@ import { statSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { scaled, testSeed } from '@quorate/base/testing';
+import fc from 'fast-check';
 import { expect, onTestFinished, test } from 'vitest';
 import type { Backend, BackendView } from './backend.ts';
 import { buckets } from './buckets.ts';
@@ -84,6 +86,27 @@ test('keeps a view after a canceled one when a value fits in no run of free page
   await commitTinyWrites(backend, 2);
   expect(backend.sizeBytes()).toBeGreaterThan(sizeBytes);
   expect(view.range(buckets.key, { from: '' })).toHaveLength(21);
+});
+
+test('keeps a view whose own writes fit on the disk, whatever happened to earlier views', () => {
+  const valueSizes = fc.array(fc.integer({ min: 50_000, max: 150_000 }), { minLength: 10, maxLength: 15 });
+  const property = fc.asyncProperty(fc.array(valueSizes, { minLength: 1, maxLength: 2 }), async (earlierViews) => {
+    const backend = await backendOnDisk(() => mebibyte);
+    for (const [i, sizes] of earlierViews.entries()) {
+      const earlier = await backend.openView();
+      for (const [j, sizeBytes] of sizes.entries()) {
+        backend.put(buckets.key, 'hot', Buffer.alloc(sizeBytes));
+        backend.put(buckets.key, `kept ${i} ${j}`, Buffer.alloc(20_000));
+        await backend.commit().done;
+      }
+      earlier.close();
+    }
+    const view = await backend.openView();
+    backend.put(buckets.key, 'large', Buffer.alloc(250_000));
+    await commitTinyWrites(backend, 2);
+    expect(view.range(buckets.key, { from: '' })).toHaveLength(1 + earlierViews.flat().length);
+  });
+  return fc.assert(property, { seed: testSeed(), numRuns: scaled(5), endOnFailure: true });
 });
 
 async function backendOnDisk(freeBytesAt: (sizeBytes: number) => number): Promise<Backend> {
