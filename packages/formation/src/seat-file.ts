@@ -31,8 +31,8 @@ interface StoredSeat
   extends Pick<SeatRecord, 'epoch' | 'hasYielded' | 'isSupersededByRestore'>,
     Record<keyof PeerIdentity, string> {
   readonly members: readonly StoredMember[];
-  /** Only 0.12.0 reads the kind. */
-  readonly fault?: { readonly kind: string; readonly reason: string } | undefined;
+  /** Only 0.12.0 reads the kind. It ignores the flags of data that has yielded, so a fault with `isYield` repeats them. */
+  readonly fault?: { readonly kind: string; readonly reason: string; readonly isYield?: boolean } | undefined;
 }
 
 const fileName = 'seat';
@@ -60,7 +60,7 @@ export function writeSeatFile(disk: Disk, record: SeatRecord): Promise<void> {
     incarnation: formatId(record.incarnation),
     epoch: record.epoch,
     members: formatMembers(record.members),
-    fault: record.divergence === undefined ? undefined : { kind: 'superseded', reason: record.divergence },
+    fault: faultOf(record),
     hasYielded: record.hasYielded,
     isSupersededByRestore: record.isSupersededByRestore,
   };
@@ -71,6 +71,13 @@ export async function removeSeatFile(disk: Disk): Promise<void> {
   if (!(await disk.exists(fileName))) return;
   await disk.remove(fileName);
   await disk.syncDirectory('.');
+}
+
+function faultOf({ divergence, hasYielded, isSupersededByRestore }: SeatRecord): StoredSeat['fault'] {
+  if (divergence !== undefined) return { kind: 'superseded', reason: divergence };
+  if (hasYielded !== true && isSupersededByRestore !== true) return undefined;
+  const reason = 'a newer version found that this data must not serve. Move this directory aside';
+  return { kind: 'superseded', reason, isYield: true };
 }
 
 /** Returns undefined for a corrupt file, which must not keep intact data from serving. */
@@ -84,7 +91,7 @@ function parse(text: string): SeatRecord | undefined {
       incarnation: parseIdOrThrow(stored.incarnation),
       epoch: stored.epoch,
       members: parseMembers(stored.members),
-      divergence: stored.fault?.reason,
+      divergence: stored.fault?.isYield === true ? undefined : stored.fault?.reason,
       hasYielded: stored.hasYielded,
       isSupersededByRestore: stored.isSupersededByRestore,
     };
