@@ -58,6 +58,8 @@ function watched(cluster: KvdCluster, leases: readonly HeldLease[]): { streams: 
   const streams = logs.map(
     (log) => new ChaosStream({ endpoints: cluster.endpoints, logs: [log], random, fragment: false }),
   );
+  // If all streams could pause or disconnect, their delay would count as a late expiry.
+  for (const stream of streams.slice(1)) stream.calm();
   return { streams, log: logs[0]! };
 }
 
