@@ -92,7 +92,9 @@ export function detectEscapes(scheduler: Scheduler, owner: object, uses: EscapeE
     if (escaped !== undefined && currentProcess.getStore()?.owner === owner) this.destroy(escaped);
     return result;
   });
-  if (isFetchMocked()) patches.set(globalThis, 'fetch', globalThis.fetch);
+  const { fetch } = globalThis;
+  // Without a wrapper, `spyOn` would reuse the mock, and share its calls and behavior between seeds.
+  if (isFetchMocked()) patches.set(globalThis, 'fetch', (...args: Parameters<typeof fetch>) => fetch(...args));
   else patches.replace(globalThis, { fetch: ({ name }) => Promise.reject(report(name, 'network I/O with fetch')) });
   return () => {
     for (const channel of fetchChannels) unsubscribe(channel, onRequest);

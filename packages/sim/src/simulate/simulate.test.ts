@@ -12,7 +12,7 @@ import timerPromises from 'node:timers/promises';
 import { compare, op } from '@quorate/client';
 import { replaceSystem, system } from '@quorate/client/internal';
 import { Queue } from '@quorate/recipes/queue';
-import { afterEach, describe, expect, expectTypeOf, test, vi } from 'vitest';
+import { afterEach, describe, expect, expectTypeOf, onTestFinished, test, vi } from 'vitest';
 import { processFaults } from '../faults/process-faults.ts';
 import { planOf, typeNamesByKind } from './fault-kinds.ts';
 import type { LivelockLimit } from './livelocks.ts';
@@ -254,13 +254,27 @@ describe('a mock that is installed before the simulation', () => {
 
   test('stays in place for fetch and the console', async () => {
     vi.spyOn(globalThis, 'fetch').mockImplementation(async () => new Response('mocked'));
-    vi.spyOn(console, 'info').mockImplementation(() => {});
+    const spy = vi.spyOn(console, 'info').mockImplementation(() => {});
     const info = () => Reflect.get(console, 'info');
     await simulate({
       ...calm,
       run: ({ spawn }) => spawn('app', async () => info()(await (await fetch('data:,real')).text())),
-      check: () => expect(info()).toHaveBeenCalledExactlyOnceWith('mocked'),
+      check: () => expect(spy).toHaveBeenCalledExactlyOnceWith('mocked'),
     });
+  });
+
+  test.each(['fetch', 'info'])('is separate from the spy on %s that each seed installs', async (name) => {
+    const owner = (name === 'fetch' ? globalThis : console) as unknown as Record<string, () => string>;
+    const original = owner[name]!;
+    // Vitest restores the spies of the seeds last, which would leave their wrapper behind.
+    onTestFinished(() => void Reflect.set(owner, name, original));
+    const outer = vi.spyOn(owner, name).mockReturnValue('outer');
+    const run = (): void => {
+      const inner = vi.spyOn(owner, name).mockReturnValue('inner');
+      expect([owner[name]!(), inner.mock.calls.length]).toEqual(['inner', 1]);
+    };
+    await simulate({ ...calm, seeds: 3, run });
+    expect([owner[name]!(), outer.mock.calls.length]).toEqual(['outer', 1]);
   });
 
   test('may lack methods of the console, and mention the library behind fetch', async () => {

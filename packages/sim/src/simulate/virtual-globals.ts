@@ -59,9 +59,7 @@ export function virtualizeGlobals(): () => void {
   for (const name of ['debug', 'dir', 'error', 'info', 'log', 'table', 'trace', 'warn'] as const) {
     const method: unknown = Reflect.get(console, name);
     if (typeof method !== 'function') continue;
-    const apply = (log: Callback, _: unknown, args: unknown[]) => outsideProcesses(() => log.apply(console, args));
-    // A proxy keeps the properties of a spy.
-    patches.set(console, name, new Proxy(method as Callback, { apply }));
+    patches.set(console, name, (...args: unknown[]) => outsideProcesses(() => method.apply(console, args)));
   }
   syncBuiltinESMExports();
   return () => {
