@@ -139,9 +139,11 @@ export async function bootstrapMember(
   );
   const memberId = ids.get(options.name)!;
   const { memberIds, fleetId } = predecessor;
-  const superseded = ids.size === 1 ? memberIds.filter((id) => id !== memberId) : [];
+  const superseded = memberIds.filter((id) => id !== memberId);
   const markers = fleetId === undefined ? [] : superseded.map((id) => predecessorMarker(fleetId, id));
-  const epoch = superseded.length === 0 ? undefined : nextEpoch(unknownEpoch, options.clock.wallMs());
+  // A fleet may have added members since its backup, and a backup without a fleet ID may still be a fleet's.
+  const startsEpoch = ids.size === 1 && (fleetId !== undefined || superseded.length > 0);
+  const epoch = startsEpoch ? nextEpoch(unknownEpoch, options.clock.wallMs()) : undefined;
   // With one cluster ID, two restores would take each other for a forced recovery.
   const clusterId = computeClusterId([...ids.values(), ...origin, ...(epoch === undefined ? [] : [BigInt(epoch)])]);
   if (epoch !== undefined) markRemoved(store, [...superseded, ...markers, epochMarker(epoch)]);

@@ -3,9 +3,10 @@ import { restoreBackup } from '@quorate/backup';
 import { MemoryDisk, silentLogger } from '@quorate/base';
 import { ManualClock, testSeed } from '@quorate/base/testing';
 import { standalonePeerUrl } from '@quorate/formation';
-import { memberDefaults } from '@quorate/server';
+import { memberDefaults, storeName } from '@quorate/server';
+import { backupOf } from '@quorate/server/testing';
 import { crc32c } from '@quorate/wal';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { epochMs } from '../../cluster/host-clock.ts';
 import { pick, shuffled } from '../../cluster/random.ts';
 import { Volume } from '../../cluster/volume.ts';
@@ -24,7 +25,7 @@ test.for(sources)('no generation stops for a leftover voter, after a second rest
     const backups: Buffer[][] = [];
     const generations: Replica[][] = [];
     for (let i = 0; i < 3; i++) {
-      const voters = i === 0 ? await s.bootstrap() : await restore(s, backups.at(source)!);
+      const voters = i === 0 ? await s.bootstrap() : await handOver(s, await restore(s, backups.at(source)!));
       await s.put(voters[0], `generation ${i}`);
       backups.push(await backUp(s, pick(random, voters)));
       await s.stop(...voters);
@@ -44,6 +45,35 @@ test.for(sources)('no generation stops for a leftover voter, after a second rest
   }),
 );
 
+test.for(['a backup without a fleet ID', 'a backup of the restored member alone'])(
+  'a restore of %s outlasts the forced recovery of an earlier one with the same flags',
+  (source) =>
+    simulate(testSeed(), async (s) => {
+      s.fleet.cluster.network.isForked = true;
+      const original = await s.bootstrap();
+      await s.stop(...original);
+      let backup = [await backupOf(await original[0].spec.volume.backends.durableCopy().open(storeName))];
+      if (source.endsWith('alone')) {
+        const alone = await restore(s, backup, 'r0');
+        backup = await backUp(s, alone);
+        await s.stop(alone);
+      }
+      const earlier = await handOver(s, await restore(s, backup, 'r0'));
+      await s.stop(...earlier);
+      await s.force(earlier[0], undefined, {}, true);
+      const voters = await handOver(s, await restore(s, backup, 'r0'));
+      await s.put(voters[0], 'restored');
+
+      // The survivor starts without seeing the others, so that it serves when they meet.
+      const survivor = s.start(earlier[0].spec);
+      vi.spyOn(survivor, 'resolve').mockReturnValue([]);
+      await s.put(survivor, 'recovered');
+      await s.sleep(15_000);
+      expect(voters.map(({ exitError }) => exitError)).toEqual([undefined, undefined, undefined]);
+      for (const voter of voters) expect((await s.stored(voter))[0]).toBe('restored');
+    }),
+);
+
 function backUp(s: Scenario, voter: Replica): Promise<Buffer[]> {
   return s.call(voter, async (db) => {
     const blobs: Buffer[] = [];
@@ -52,8 +82,8 @@ function backUp(s: Scenario, voter: Replica): Promise<Buffer[]> {
   });
 }
 
-/** Restores with the default flags of `kvctl snapshot restore`, and hands over to three voters at unused addresses. */
-async function restore(s: Scenario, backup: Buffer[]): Promise<[Replica, Replica, Replica]> {
+/** Restores a member and starts it. Without `address`, it has the default flags of `kvctl snapshot restore`. */
+async function restore(s: Scenario, backup: Buffer[], address?: string): Promise<Replica> {
   const { fleet } = s;
   const volume = new Volume();
   const file = await new MemoryDisk().create('backup.db');
@@ -67,14 +97,18 @@ async function restore(s: Scenario, backup: Buffer[]): Promise<[Replica, Replica
     logger: silentLogger,
     checksum: crc32c,
     name: 'default',
-    members: [{ name: 'default', peerUrls: [standalonePeerUrl] }],
+    members: [{ name: 'default', peerUrls: [address === undefined ? standalonePeerUrl : `http://${address}:2380`] }],
     clusterToken: memberDefaults.initialClusterToken,
     skipHashCheck: false,
     bumpRevision: 1_000_000_000,
   });
-  const start = (volume = new Volume()): Replica =>
-    s.start({ volume, address: fleet.freeAddress(fleet.usedAddresses) });
-  const restored = start(volume);
+  return s.start({ volume, address: address ?? fleet.freeAddress(fleet.usedAddresses) });
+}
+
+/** Replaces the restored member with three voters at unused addresses. */
+async function handOver(s: Scenario, restored: Replica): Promise<[Replica, Replica, Replica]> {
+  const { fleet } = s;
+  const start = (): Replica => s.start({ address: fleet.freeAddress(fleet.usedAddresses) });
   const voters: [Replica, Replica, Replica] = [start(), start(), start()];
   await fleet.ready(voters);
   // While the restored members remain, their incarnations tell two restores apart.
