@@ -47,7 +47,7 @@ export const store: readonly Mutant[] = [
       to: '',
     },
   ]),
-  ...faultsIn('packages/mvcc/src/read-txn.ts', storeTest, [
+  ...faultsIn('packages/mvcc/src/read-txn.ts', compactionTest, [
     {
       id: 'compacted-revision-readable',
       fault: 'A read at a compacted revision returns partial data.',
