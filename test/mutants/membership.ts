@@ -74,7 +74,7 @@ export const membership: readonly Mutant[] = [
       id: 'removal-acknowledged-before-sync',
       fault:
         'In a two-member cluster, one member removes the other, loses power, and then needs the removed member’s vote.',
-      from: 'await this.#options.live.state.commits.commitDurably();',
+      from: 'await this.#options.live.persistRemovals();',
       to: '',
     },
   ]),

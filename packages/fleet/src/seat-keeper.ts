@@ -128,7 +128,7 @@ export class SeatKeeper implements SeatedMember {
     if (live.state.members.wasRemoved(memberId)) {
       // The replica discards its vote next, so the removal must survive a crash of this member, and
       // the read below must tell the other voters that it is committed.
-      await live.state.commits.commitDurably().catch(() => {
+      await live.persistRemovals().catch(() => {
         // A disk failure is fatal, and is reported where it occurs.
         throw new KvError('stopped');
       });

@@ -81,7 +81,7 @@ export class JoinServer {
       else runtime.logger.info('admitting a new member', fields);
       await executor.execute(this.#changeFor(step, joiner));
       // The joiner relies on the removal of the member whose votes it has forgotten.
-      if (step.at === 'remove') await live.state.commits.commitDurably();
+      if (step.at === 'remove') await live.persistRemovals();
     }
   }
 

@@ -216,7 +216,7 @@ export class Member implements MemberServices {
       members: () => live.current?.members,
       appliedIndex: () => live.appliedIndex,
       unapplied: unappliedChangesOf(data.entries, data.appliedIndex, data.hardState.commit),
-      makeDurable: () => live.state.commits.commitDurably(),
+      makeDurable: () => live.persistRemovals(),
       rejectionsChanged: () => {
         if (live.isServing && !live.stopping) this.#connectPeers();
       },

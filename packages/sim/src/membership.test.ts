@@ -11,7 +11,7 @@ import {
   MessageType,
   PutRequest,
 } from '@quorate/proto';
-import { type Member, memberDefaults } from '@quorate/server';
+import { type Member, memberDefaults, storeName } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { SimCluster } from './cluster/sim-cluster.ts';
 import { SimMember } from './cluster/sim-member.ts';
@@ -260,3 +260,19 @@ test('a member can be deleted as soon as its removal is acknowledged, even if po
     await cluster.runUntil('a leader', () => left.running?.leadership.isLeader === true, 20_000);
   }
 }, 60_000);
+
+test.each(['is acknowledged', 'has stopped the peer'])(
+  'the last member leads after it replays its WAL, once a removal %s',
+  async (moment) => {
+    const cluster = await startedCluster(300, 2);
+    const [left, removed] = [cluster.leader()!, cluster.members.find((member) => member !== cluster.leader())!];
+    const removal = left.running!.cluster.memberRemove(MemberRemoveRequest.create({ id: removed.id! }));
+    if (moment === 'is acknowledged') await outcome(cluster, removal);
+    else await cluster.runUntil('the removed member to exit', () => !removed.alive, 5_000);
+    for (const member of [left, removed]) if (member.alive) member.crash('power');
+    await left.volume.backends.remove(storeName);
+    left.start();
+    await cluster.runUntil('a leader', () => left.running?.leadership.isLeader === true, 20_000);
+    expect(left.running!.state.members.list()).toHaveLength(1);
+  },
+);

@@ -38,7 +38,7 @@ function groupCommit() {
     for (let i = 0; i < 20; i++) await Promise.resolve();
     return events.splice(0);
   };
-  return { storage, turns };
+  return { groups, events, storage, turns };
 }
 
 /** Builds an append that carries a response with the given index. */
@@ -90,6 +90,19 @@ test('syncs a vote even when nothing else changed', async () => {
   const { turns } = groupCommit();
   await turns(1, append(1, { term: 1, entries: entries(1) }));
   expect(await turns(1, append(2, { term: 1, vote: 3n }))).toEqual(['write commit 0', 'sync', 'respond 2']);
+});
+
+test('syncs the commit index on request, unless it stops first', async () => {
+  const { groups, events, turns } = groupCommit();
+  await turns(1, append(1, { term: 1, entries: entries(1) }));
+  await turns(1, append(2, { term: 1, commit: 1 }));
+  void groups.syncHardState().then(() => events.push('durable'));
+  expect((await turns(1)).slice(-3)).toEqual(['write commit 1', 'sync', 'durable']);
+
+  const queued = groups.syncHardState();
+  groups.halt();
+  await expect(queued).rejects.toMatchObject({ code: 'stopped' });
+  await expect(groups.syncHardState()).rejects.toMatchObject({ code: 'stopped' });
 });
 
 test('stop() rejects if the sync in flight fails', async () => {

@@ -3,8 +3,8 @@
  * the appends that arrive during it form the next group, so no timer is needed. Responses that
  * depend on an append are delivered only after its sync completes.
  */
-import type { CrashPoints } from '@quorate/base';
-import type { HardState, Message } from '@quorate/proto';
+import { type CrashPoints, Deferred } from '@quorate/base';
+import { type HardState, KvError, Message } from '@quorate/proto';
 import type { MemoryStorage } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 
@@ -31,6 +31,7 @@ interface Append {
   readonly message: Message;
   readonly hardState: HardState | undefined;
   readonly mustSync: boolean;
+  readonly durable?: Deferred<void>;
 }
 
 /**
@@ -65,6 +66,14 @@ export class GroupCommit {
     this.#appends.push({ message, hardState, mustSync: this.#mustSync(message, hardState) });
   }
 
+  /** Queues the latest hard state, and resolves when it is durable. Rejects if it will not be written. */
+  syncHardState(): Promise<void> {
+    if (this.#stopped) return Promise.reject(new KvError('stopped'));
+    const durable = new Deferred<void>();
+    this.#appends.push({ message: Message.create({}), hardState: this.#promised, mustSync: true, durable });
+    return durable.promise;
+  }
+
   /** Starts writing the next group unless one is in flight. */
   save(): void {
     if (this.#saving || this.#stopped || this.#appends.length === 0) return;
@@ -81,6 +90,7 @@ export class GroupCommit {
     this.#saveGroup(group, unsynced).then(
       () => this.#saved(group, unsynced),
       (error) => {
+        for (const { durable } of group) durable?.reject(error);
         this.#idle?.reject(error);
         this.#options.onFatal(error);
       },
@@ -90,11 +100,12 @@ export class GroupCommit {
   /** Stops all further writes and deliveries. */
   halt(): void {
     this.#stopped = true;
+    for (const { durable } of this.#appends) durable?.reject(new KvError('stopped'));
   }
 
   /** Halts, and resolves when the group in flight is durable. Rejects if writing it fails. */
   async stop(): Promise<void> {
-    this.#stopped = true;
+    this.halt();
     if (this.#saving) await new Promise<void>((resolve, reject) => (this.#idle = { resolve, reject }));
   }
 
@@ -135,6 +146,7 @@ export class GroupCommit {
 
   #saved(group: readonly Append[], unsynced: HardState | undefined): void {
     this.#saving = false;
+    for (const { durable } of group) durable?.resolve();
     if (this.#stopped) {
       this.#idle?.resolve();
       return;

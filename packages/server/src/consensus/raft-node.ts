@@ -221,6 +221,12 @@ export class RaftNode {
     this.wake();
   }
 
+  /** Resolves when the commit index is durable in the WAL, which otherwise gets it with the next entry. */
+  syncCommitIndex(): Promise<void> {
+    this.wake();
+    return this.#groups.syncHardState();
+  }
+
   /** Schedules a turn. Multiple calls before it runs are coalesced. */
   wake(): void {
     if (this.#turnScheduled || this.#stopped) return;

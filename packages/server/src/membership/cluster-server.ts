@@ -148,7 +148,7 @@ export class ClusterServer {
     }
     const { members } = await this.#changes.proposeInTurn(() => this.#checkRemove(id));
     // After this response, the operator may delete the removed member's disk, and its vote with it.
-    await this.#options.live.state.commits.commitDurably();
+    await this.#options.live.persistRemovals();
     return MemberRemoveResponse.create({ header: headers.header(0), members });
   }
 

@@ -388,7 +388,7 @@ async function restartOn(
     knownIndex: isReplaced ? undefined : indexFor(backend, known, metadata.incarnation),
     logStart,
     entries,
-    // The store may be ahead of the logged commit index, which is never synced on its own.
+    // The store may be ahead of the logged commit index, which usually waits for the next entry.
     hardState: { ...hardState, commit: Math.max(hardState.commit, appliedIndex) },
     confState,
     appliedIndex,

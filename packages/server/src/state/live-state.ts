@@ -237,6 +237,14 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
     return true;
   }
 
+  /**
+   * Resolves once the applied removals survive a crash, even if the store is then rebuilt from the WAL.
+   * A member that forgot one could need the removed member's vote to commit it again.
+   */
+  persistRemovals(): Promise<unknown> {
+    return Promise.all([this.state.commits.commitDurably(), this.#listeners.consensus.node.syncCommitIndex()]);
+  }
+
   snapshot(isUrgent: boolean): LocalSnapshot {
     const { commits, applyLoop, backend } = this.#assertOpen();
     return {
