@@ -11,7 +11,7 @@
  * | log | starts after the backup, with a snapshot record of its index, its term and the new configuration |
  * | index and term | kept, so that all members restored from one file start at the same position |
  *
- * A single member also starts an epoch in which the old members are removed, so that it supersedes
+ * A single member may start an epoch in which the old members are removed, so that it supersedes
  * a fleet that it came from (docs/internals/recovery.md). The epoch is part of its cluster ID. Several
  * members start none, because the epoch depends on the clock, and their stores must be identical.
  *

@@ -92,12 +92,14 @@ test('syncs a vote even when nothing else changed', async () => {
   expect(await turns(1, append(2, { term: 1, vote: 3n }))).toEqual(['write commit 0', 'sync', 'respond 2']);
 });
 
-test('syncs the commit index on request, unless it stops first', async () => {
+test('syncs each commit index once on request, unless it stops first', async () => {
   const { groups, events, turns } = groupCommit();
-  await turns(1, append(1, { term: 1, entries: entries(1) }));
+  await turns(1, append(1, { term: 1, entries: entries(1, 2) }));
   await turns(1, append(2, { term: 1, commit: 1 }));
   void groups.syncHardState().then(() => events.push('durable'));
   expect((await turns(1)).slice(-3)).toEqual(['write commit 1', 'sync', 'durable']);
+  await groups.syncHardState();
+  expect(await turns(1, append(3, { term: 1, commit: 2 }))).toEqual(['respond 3']);
 
   const queued = groups.syncHardState();
   groups.halt();

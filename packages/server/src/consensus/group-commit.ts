@@ -51,6 +51,8 @@ export class GroupCommit {
    * changed. It is written with the next group.
    */
   #unsynced: HardState | undefined;
+  /** The last call of {@link syncHardState}, which later calls for the same state share. */
+  #requested: { readonly hardState: HardState; readonly durable: Deferred<void> } | undefined;
   #saving = false;
   #stopped = false;
   #idle: { resolve(): void; reject(error: unknown): void } | undefined;
@@ -68,10 +70,11 @@ export class GroupCommit {
 
   /** Queues the latest hard state, and resolves when it is durable. Rejects if it will not be written. */
   syncHardState(): Promise<void> {
+    if (this.#requested?.hardState === this.#promised) return this.#requested.durable.promise;
     if (this.#stopped) return Promise.reject(new KvError('stopped'));
-    const durable = new Deferred<void>();
-    this.#appends.push({ message: Message.create({}), hardState: this.#promised, mustSync: true, durable });
-    return durable.promise;
+    this.#requested = { hardState: this.#promised, durable: new Deferred<void>() };
+    this.#appends.push({ ...this.#requested, message: Message.create({}), mustSync: true });
+    return this.#requested.durable.promise;
   }
 
   /** Starts writing the next group unless one is in flight. */
