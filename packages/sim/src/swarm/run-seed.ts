@@ -198,7 +198,9 @@ class SeedRun {
   }
 
   async #waitForWorkloads(): Promise<void> {
-    for (const workload of this.#workloads) await this.cluster.waitFor(() => workload.waitingFor?.());
+    const { cluster } = this;
+    for (const workload of this.#workloads)
+      await cluster.waitFor(() => workload.waitingFor?.(), cluster.recoveryLimitMs + (workload.transferMs?.() ?? 0));
   }
 
   /** Checks the converged members. Alarms that faults caused must be disarmed automatically. */

@@ -72,6 +72,8 @@ export interface Workload {
    * {@link healed} and again after {@link stop}, and must return undefined within a minute.
    */
   waitingFor?(): string | undefined;
+  /** The time that throttled snapshots add to that minute. */
+  transferMs?(): number;
   /** Starts no more operations. All members are healthy from now on. */
   stop?(): void;
   /**

@@ -33,7 +33,8 @@ export const fleetTopology: WorkloadType = {
     if (calm === undefined) scheduler.after(spreadMs, () => (fleet.roughStartPercent = 50));
     let hasLastLoss = chance(random, 35);
     const loseLastHost = async (): Promise<void> => {
-      await cluster.waitFor(() => unsettled(fleet));
+      // The time limit of `waitingFor` covers this wait.
+      await cluster.waitFor(() => unsettled(fleet), Number.POSITIVE_INFINITY);
       trace.addFault(loseHost(fleet));
       hasLastLoss = false;
     };
@@ -48,6 +49,8 @@ export const fleetTopology: WorkloadType = {
     return {
       healed: () => site.healed(),
       waitingFor: () => unsettled(fleet) ?? (hasLastLoss ? 'the loss of a host' : site.waitingFor()),
+      // Seats move one at a time. Every voter may be leaving, and then the last loss follows.
+      transferMs: () => (fleet.options.voters + 1) * fleet.snapshotMs,
       stop: () => site.stop(),
       async probe() {
         await site.probe();

@@ -209,11 +209,15 @@ export class Fleet {
   ): Promise<void> {
     const { cluster, injector } = this.context;
     await cluster.waitFor(() => (injector.isInjecting ? missing() : undefined), Number.POSITIVE_INFINITY);
-    // A new voter first needs a snapshot, which some seeds send very slowly.
+    await cluster.waitFor(missing, Math.max(limitMs, this.isHealthy ? 0 : afterFaultsMsMax) + this.snapshotMs);
+  }
+
+  /** The time that a new voter waits for its snapshot, which some seeds send very slowly. */
+  get snapshotMs(): number {
+    const { cluster } = this;
     const { snapshotBytesPerSecond } = cluster.config;
     const sizeBytes = cluster.leader()?.serving?.state.backend.sizeInUseBytes() ?? 0;
-    const snapshotMs = snapshotBytesPerSecond > 0 ? Math.ceil((1_000 * sizeBytes) / snapshotBytesPerSecond) : 0;
-    await cluster.waitFor(missing, Math.max(limitMs, this.isHealthy ? 0 : afterFaultsMsMax) + snapshotMs);
+    return snapshotBytesPerSecond > 0 ? Math.ceil((1_000 * sizeBytes) / snapshotBytesPerSecond) : 0;
   }
 
   /** Resolves when all of `replicas` that still exist are ready at the same time. */
