@@ -216,7 +216,10 @@ export class Fleet {
   get snapshotMs(): number {
     const { cluster } = this;
     const { snapshotBytesPerSecond } = cluster.config;
-    const sizeBytes = cluster.leader()?.serving?.state.backend.sizeInUseBytes() ?? 0;
+    const sizeBytes = Math.max(
+      0,
+      ...cluster.members.map(({ serving }) => serving?.state.backend.sizeInUseBytes() ?? 0),
+    );
     return snapshotBytesPerSecond > 0 ? Math.ceil((1_000 * sizeBytes) / snapshotBytesPerSecond) : 0;
   }
 
