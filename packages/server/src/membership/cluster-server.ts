@@ -147,7 +147,7 @@ export class ClusterServer {
       await consensus.leadershipTransfer.awayFrom(id);
     }
     const { members } = await this.#changes.proposeInTurn(() => this.#checkRemove(id));
-    // After this response, the operator may delete the removed member's disk, and its vote with it.
+    // Unless this member removed itself, the operator may delete the removed member's disk after this response.
     await this.#options.live.persistRemovals();
     return MemberRemoveResponse.create({ header: headers.header(0), members });
   }
