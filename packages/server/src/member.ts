@@ -258,7 +258,7 @@ export class Member implements MemberServices {
     this.#changes = new MembershipChanges(layers);
     consensus.node.changes.setGate(this.#changes);
     const usableUrls = (listed: readonly string[]): string[] => this.#automation!.usableUrls(listed);
-    this.cluster = new ClusterServer({ ...layers, usableUrls }, this.#changes);
+    this.cluster = new ClusterServer({ ...layers, usableUrls, admission: this.#admission }, this.#changes);
     const fleetId = (): bigint | undefined => (this.#automation?.runsInFleet ? identity.clusterId : undefined);
     this.maintenance = new MaintenanceServer({ ...layers, fleetId }, quota);
     const propose = features.propose.bind(features);

@@ -248,18 +248,30 @@ test('a member that removes its only peer and then loses power becomes leader al
   }
 }, 60_000);
 
-test('a member can be deleted as soon as its removal is acknowledged, even if power then fails', async () => {
-  for (let seed = 1; seed <= 4; seed++) {
-    const cluster = await startedCluster(200 + seed, 2);
-    const [left, removed] = [cluster.leader()!, cluster.members.find((member) => member !== cluster.leader())!];
-    const { memberId: id } = removed.running!.identity;
-    await outcome(cluster, left.running!.cluster.memberRemove(MemberRemoveRequest.create({ id })));
-    for (const member of [left, removed]) if (member.alive) member.crash('power');
-    await cluster.run(100);
-    left.start();
-    await cluster.runUntil('a leader', () => left.running?.leadership.isLeader === true, 20_000);
-  }
-}, 60_000);
+test.each([
+  { caller: 'left', slow: 'neither' },
+  { caller: 'removed', slow: 'neither' },
+  { caller: 'removed', slow: 'left' },
+  { caller: 'removed', slow: 'removed' },
+] as const)(
+  'a member can be deleted as soon as its removal is acknowledged, even if power then fails: %o',
+  async ({ caller, slow }) => {
+    for (let seed = 1; seed <= 4; seed++) {
+      const cluster = await startedCluster(200 + seed, 2);
+      const [left, removed] = [cluster.leader()!, cluster.members.find((member) => member !== cluster.leader())!];
+      const { memberId: id } = removed.running!.identity;
+      const hosts = { left, removed };
+      if (slow !== 'neither') hosts[slow].diskDelayMs = 200;
+      const removal = hosts[caller].running!.cluster.memberRemove(MemberRemoveRequest.create({ id }));
+      expect(await outcome(cluster, removal)).toMatchObject({ members: [{ id: left.id }] });
+      for (const member of [left, removed]) if (member.alive) member.crash('power');
+      await cluster.run(100);
+      left.start();
+      await cluster.runUntil('a leader', () => left.running?.leadership.isLeader === true, 20_000);
+    }
+  },
+  60_000,
+);
 
 test.each(['is acknowledged', 'has stopped the peer'])(
   'the last member leads after it replays its WAL, once a removal %s',

@@ -40,6 +40,7 @@ import type { MembershipAutomation } from './automation.ts';
 import { checkLearnerReady } from './cluster-rules.ts';
 import { computeAddedMemberId } from './member-ids.ts';
 import type { CheckedChange, MembershipChanges } from './membership-changes.ts';
+import type { PeerAdmission } from './peer-admission.ts';
 import { checkedPeerUrls, sortedPeerUrls } from './peer-urls.ts';
 
 /** Delay before retrying a request that did not reach the leader. */
@@ -54,6 +55,7 @@ export interface ClusterServerOptions {
   readonly reads: ReadIndex;
   readonly headers: HeaderSource;
   readonly live: LiveState;
+  readonly admission: PeerAdmission;
   readonly usableUrls: MembershipAutomation['usableUrls'];
 }
 
@@ -135,19 +137,25 @@ export class ClusterServer {
 
   /**
    * Permanently removes a member; its ID cannot be reused. A leader transfers leadership before it
-   * is removed. Resolves once the removal is durable on this member. Rejects with KvError
+   * is removed. Resolves once the removal is durable on a remaining voter. Rejects with KvError
    * memberNotFound, notEnoughStarted (also for the last voter), unhealthy or a proposal timeout.
    */
   async memberRemove({ id }: MemberRemoveRequest): Promise<MemberRemoveResponse> {
     await caughtUp(this.#options.reads);
-    const { consensus, leadership, headers } = this.#options;
+    const { config, memberId, consensus, leadership, headers, admission } = this.#options;
     if (leadership.leader === id) {
       // Check early to avoid a needless leadership transfer.
       this.#checkRemove(id);
       await consensus.leadershipTransfer.awayFrom(id);
     }
-    const { members } = await this.#changes.proposeInTurn(() => this.#checkRemove(id));
-    // Unless this member removed itself, the operator may delete the removed member's disk after this response.
+    const applied = this.#changes.proposeInTurn(() => this.#checkRemove(id));
+    // After the response, the operator may delete the removed member's disk, and its vote with it.
+    if (id === memberId) {
+      await admission.confirmOwnRemoval(applied, requestTimeoutMs(config));
+      const members = this.#options.live.state.members.list().filter((member) => member.id !== id);
+      return MemberRemoveResponse.create({ header: headers.header(0), members });
+    }
+    const { members } = await applied;
     await this.#options.live.persistRemovals();
     return MemberRemoveResponse.create({ header: headers.header(0), members });
   }

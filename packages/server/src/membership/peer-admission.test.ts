@@ -22,6 +22,7 @@ function setUp(unapplied: UnappliedChanges = { lastIndex: 0, addedIds: [], remov
   let rejectionChanges = 0;
   const members = {
     has: (id: MemberId) => id < 5n && !removed.has(id),
+    get: (id: MemberId) => ({ isLearner: id === 4n }),
     wasRemoved: (id: MemberId) => removed.has(id),
     removedIds: () => [...removed],
     incarnationOf: (id: MemberId) => incarnations.get(id) ?? 0n,
@@ -130,4 +131,27 @@ test('a survivor that replays its log has the epoch of its recovery, and ignores
   expect(admission.rejectionOf({ from: 6n, incarnation: 0n, program, epoch: 1 })).toBe(PeerRejection.removed);
   applied.index = 9;
   expect(admission.isReplaying).toBe(false);
+});
+
+test('confirms its own removal when a voter rejects it, even before the apply, and exits a second later', async () => {
+  const { clock, admission, rejectedWith } = setUp();
+  const confirmed = admission.confirmOwnRemoval(new Promise(() => {}), 5_000);
+  admission.rejectedBy(2n, PeerRejection.removed);
+  await confirmed;
+  admission.rejectedBy(3n, PeerRejection.removed);
+  clock.advance(999);
+  expect(rejectedWith).toEqual([]);
+  clock.advance(1);
+  expect(rejectedWith).toEqual([expect.stringContaining('permanently removed')]);
+});
+
+test.each(['timeout', 'stopped'])('fails its own removal with %s if only a learner confirms it', async (code) => {
+  const { clock, admission, rejectedWith, settle } = setUp();
+  const confirmed = admission.confirmOwnRemoval(Promise.resolve(), 5_000);
+  admission.rejectedBy(4n, PeerRejection.removed);
+  await settle();
+  if (code === 'stopped') admission.stop();
+  clock.advance(5_000);
+  await expect(confirmed).rejects.toMatchObject({ code });
+  expect(rejectedWith).toEqual([]);
 });

@@ -10,7 +10,8 @@
  */
 
 import { isAtLeast, type MembershipStore } from '@quorate/apply';
-import { type Clock, formatId, type Logger, type MemberId, type Timer } from '@quorate/base';
+import { type Clock, Deferred, formatId, type Logger, type MemberId, type Timer } from '@quorate/base';
+import { KvError } from '@quorate/proto';
 import type { SettingNames } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import { PeerRejection, type PeerSender } from '../peers/peer-transport.ts';
@@ -44,6 +45,9 @@ export interface PeerAdmissionOptions {
  */
 const confirmationTimeoutMs = 60_000;
 
+/** Lets a member that removed itself deliver its response before it exits. */
+const exitDelayMs = 1_000;
+
 export class PeerAdmission {
   readonly #options: PeerAdmissionOptions;
   /**
@@ -53,6 +57,9 @@ export class PeerAdmission {
   readonly #durablyRemoved = new Set<MemberId>();
   /** Runs from this member's own removal until it exits. */
   #confirmationTimer: Timer | undefined;
+  /** The pending calls of {@link confirmOwnRemoval}. */
+  readonly #ownRemovals = new Set<Deferred<void>>();
+  #exitTimer: Timer | undefined;
   #isRejected = false;
   #epoch = unknownEpoch;
 
@@ -99,12 +106,35 @@ export class PeerAdmission {
     return this.#options.members()?.wasRemoved(id) === true || this.#isRemovedInReplay(id);
   }
 
+  /**
+   * Resolves when a voter has made this member's removal durable, which can precede the local apply.
+   * Rejects if `applied` does, or with KvError stopped, or with timeout `timeoutMs` after the apply.
+   */
+  async confirmOwnRemoval(applied: Promise<unknown>, timeoutMs: number): Promise<void> {
+    const confirmed = new Deferred<void>();
+    this.#ownRemovals.add(confirmed);
+    let timer: Timer | undefined;
+    try {
+      await Promise.race([confirmed.promise, applied]);
+      timer = this.#options.clock.after(timeoutMs, () => confirmed.reject(new KvError('timeout')));
+      await confirmed.promise;
+    } finally {
+      timer?.cancel();
+      this.#ownRemovals.delete(confirmed);
+    }
+  }
+
   /** Stops this member because a peer rejected it. */
   rejectedBy(peer: MemberId, rejection: PeerRejection): void {
     // A replay dials former members, which may belong to a cluster that this one has superseded.
-    if (this.#isRemovedInReplay(peer)) return;
-    this.#options.logger.warn('a peer rejected this member', { peer: formatId(peer), reason: rejection });
-    this.#reject(rejection);
+    if (this.#isRemovedInReplay(peer) || this.#exitTimer !== undefined) return;
+    const { clock, logger, members } = this.#options;
+    logger.warn('a peer rejected this member', { peer: formatId(peer), reason: rejection });
+    if (rejection !== PeerRejection.removed || this.#ownRemovals.size === 0) this.#reject(rejection);
+    else if (members()?.get(peer)?.isLearner !== true) {
+      for (const confirmed of this.#ownRemovals) confirmed.resolve();
+      this.#exitTimer = clock.after(exitDelayMs, () => this.#reject(rejection));
+    }
   }
 
   /**
@@ -138,6 +168,8 @@ export class PeerAdmission {
 
   stop(): void {
     this.#confirmationTimer?.cancel();
+    this.#exitTimer?.cancel();
+    for (const confirmed of this.#ownRemovals) confirmed.reject(new KvError('stopped'));
   }
 
   #isRemovedInReplay(id: MemberId): boolean {
