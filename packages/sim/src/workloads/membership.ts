@@ -154,7 +154,7 @@ export class Operator extends BaseWorkload {
   async remove(victim: SimMember): Promise<void> {
     const { cluster, tally } = this.context;
     const wasLeader = victim === cluster.leader();
-    await this.#until(`${victim.name} is removed`, async () => {
+    const outcome = await this.#until(`${victim.name} is removed`, async () => {
       const list = (await this.#send(memberList, { linearizable: true })).response?.members;
       const known = list?.find(({ peerURLs }) => peerURLs.includes(victim.url));
       if (known === undefined) return list;
@@ -165,7 +165,11 @@ export class Operator extends BaseWorkload {
     victim.disarm();
     cluster.members.splice(cluster.members.indexOf(victim), 1);
     this.#removed.push(victim);
-    // Keep it running: its vote may be needed until a peer confirms the removal.
+    // Only an acknowledged removal guarantees that its vote is no longer needed.
+    if ('header' in outcome && chance(this.context.random, 50)) {
+      if (victim.alive) victim.crash('power');
+      return;
+    }
     await this.#until(`${victim.name} has exited`, async () => {
       if (wasToldOfRemoval(victim) || this.#isLost(victim)) return true;
       victim.start();
