@@ -220,8 +220,8 @@ export class Member implements MemberServices {
       rejectionsChanged: () => {
         if (live.isServing && !live.stopping) this.#connectPeers();
       },
-      onRejected: (error) => {
-        if (!live.stopping) (host.onRejected ?? host.onFatal)(error);
+      onRejected: (error, hasRemovedItself) => {
+        if (!live.stopping) (host.onRejected ?? host.onFatal)(error, hasRemovedItself);
       },
     });
     const quota = new Quota({ limitBytes: config.quotaBackendBytes, logger, meter });

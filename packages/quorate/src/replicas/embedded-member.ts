@@ -31,7 +31,7 @@ export interface ReplicaContext {
   readonly broken: AbortSignal;
   readonly onFatal: (error: unknown) => void;
   /** Called when the cluster rejects the member, for example because it was removed. */
-  readonly onRejected: (error: StartError) => void;
+  readonly onRejected: (error: StartError, hasRemovedItself?: boolean) => void;
   /** The replica of a fleet that runs the member. */
   readonly fleet?: MemberHostContext;
   /** Collects the member's own series. Default: the `meter` option. */
@@ -56,6 +56,9 @@ interface Parts {
 
 /** Interval between warnings about a slow startup. */
 const waitingRepeatMs = 60_000;
+
+/** How long an application has to close a member that removed itself, before that is a fatal error. */
+const closeGraceMs = 1_000;
 
 /** The runtime and the open ports for one member, which may not have started yet. */
 export class EmbeddedHost implements MemberHost {
@@ -144,6 +147,7 @@ export class EmbeddedMember implements Replica {
   readonly channel: MemberChannel;
   readonly #parts: Parts;
   readonly #calls: GuardedMethods;
+  readonly #closing = new AbortController();
 
   /**
    * Starts a member that is not part of a fleet, and resolves when it can serve calls. On failure,
@@ -151,13 +155,19 @@ export class EmbeddedMember implements Replica {
    */
   static async start(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedMember> {
     const onFatal = (error: unknown): void => context.onFatal(withRecoveryGuide(error));
+    let started: EmbeddedMember | undefined;
+    const onRejected = (error: StartError, hasRemovedItself = false): void => {
+      if (hasRemovedItself && started !== undefined) started.#expectClose(() => context.onRejected(error));
+      else context.onRejected(error);
+    };
     try {
-      const host = await EmbeddedHost.open(options, { ...context, onFatal });
+      const host = await EmbeddedHost.open(options, { ...context, onFatal, onRejected });
       const member = await startMember(host.config, host.runtime).catch(async (error: unknown) => {
         await host.close();
         throw error;
       });
-      return await host.serve(member);
+      started = await host.serve(member);
+      return started;
     } catch (error) {
       throw withRecoveryGuide(error);
     }
@@ -211,6 +221,7 @@ export class EmbeddedMember implements Replica {
   async close(): Promise<void> {
     const { member, server, broken } = this.#parts;
     if (broken.aborted) return;
+    this.#closing.abort();
     this.#parts.unwatchLoop?.();
     if (member.hasFailed) await server?.stop(undefined, 0);
     else await (server === undefined ? member.stop() : server.stop(member));
@@ -218,6 +229,15 @@ export class EmbeddedMember implements Replica {
     broken.removeEventListener('abort', this.#fail);
     this.channel.stop();
     this.#calls.stop();
+  }
+
+  /** Drains the ports, and calls `onExpired` unless the member is closed within the grace period. */
+  #expectClose(onExpired: () => void): void {
+    const { signal } = this.#closing;
+    if (signal.aborted) return;
+    void this.#parts.server?.stop(undefined);
+    const timer = this.clock.after(closeGraceMs, onExpired);
+    signal.addEventListener('abort', () => timer.cancel());
   }
 
   readonly #fail = (): void => {

@@ -133,13 +133,11 @@ test('a survivor that replays its log has the epoch of its recovery, and ignores
   expect(admission.isReplaying).toBe(false);
 });
 
-test('confirms its own removal when a voter rejects it, even before the apply, and exits a second later', async () => {
+test('confirms its own removal when a voter rejects it, even before the apply, and then exits', async () => {
   const { clock, admission, rejectedWith } = setUp();
   const confirmed = admission.confirmOwnRemoval(new Promise(() => {}), 5_000);
   admission.rejectedBy(2n, PeerRejection.removed);
   await confirmed;
-  admission.rejectedBy(3n, PeerRejection.removed);
-  clock.advance(999);
   expect(rejectedWith).toEqual([]);
   clock.advance(1);
   expect(rejectedWith).toEqual([expect.stringContaining('permanently removed')]);

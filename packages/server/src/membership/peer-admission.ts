@@ -35,7 +35,7 @@ export interface PeerAdmissionOptions {
   /** Called when the set of rejected members changes, so that their streams can be closed. */
   readonly rejectionsChanged: () => void;
   /** Called at most once. Must stop this member. */
-  readonly onRejected: (error: StartError) => void;
+  readonly onRejected: (error: StartError, hasRemovedItself?: boolean) => void;
 }
 
 /**
@@ -44,9 +44,6 @@ export interface PeerAdmissionOptions {
  * the remaining member cannot be elected without it.
  */
 const confirmationTimeoutMs = 60_000;
-
-/** Lets a member that removed itself deliver its response before it exits. */
-const exitDelayMs = 1_000;
 
 export class PeerAdmission {
   readonly #options: PeerAdmissionOptions;
@@ -59,7 +56,7 @@ export class PeerAdmission {
   #confirmationTimer: Timer | undefined;
   /** The pending calls of {@link confirmOwnRemoval}. */
   readonly #ownRemovals = new Set<Deferred<void>>();
-  #exitTimer: Timer | undefined;
+  #hasRemovedItself = false;
   #isRejected = false;
   #epoch = unknownEpoch;
 
@@ -127,13 +124,15 @@ export class PeerAdmission {
   /** Stops this member because a peer rejected it. */
   rejectedBy(peer: MemberId, rejection: PeerRejection): void {
     // A replay dials former members, which may belong to a cluster that this one has superseded.
-    if (this.#isRemovedInReplay(peer) || this.#exitTimer !== undefined) return;
+    if (this.#isRemovedInReplay(peer)) return;
     const { clock, logger, members } = this.#options;
     logger.warn('a peer rejected this member', { peer: formatId(peer), reason: rejection });
     if (rejection !== PeerRejection.removed || this.#ownRemovals.size === 0) this.#reject(rejection);
     else if (members()?.get(peer)?.isLearner !== true) {
+      this.#hasRemovedItself = true;
       for (const confirmed of this.#ownRemovals) confirmed.resolve();
-      this.#exitTimer = clock.after(exitDelayMs, () => this.#reject(rejection));
+      // The response goes first.
+      clock.soon(() => this.#reject(rejection));
     }
   }
 
@@ -168,7 +167,6 @@ export class PeerAdmission {
 
   stop(): void {
     this.#confirmationTimer?.cancel();
-    this.#exitTimer?.cancel();
     for (const confirmed of this.#ownRemovals) confirmed.reject(new KvError('stopped'));
   }
 
@@ -193,7 +191,8 @@ export class PeerAdmission {
   #reject(rejection: PeerRejection): void {
     if (this.#isRejected) return;
     this.#isRejected = true;
-    this.#options.onRejected(rejectedMemberError(this.#options.memberId, rejection, this.#options.names));
+    const { memberId, names, onRejected } = this.#options;
+    onRejected(rejectedMemberError(memberId, rejection, names), this.#hasRemovedItself);
   }
 }
 
