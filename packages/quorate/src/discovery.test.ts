@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
+import { freePorts } from '@quorate/base/testing';
 import { afterEach, expect, test, vi } from 'vitest';
 import type { DiscoveryOptions } from './cluster-options.ts';
 import { type ClusterOptions, open, type Quorate, StartError } from './index.ts';
@@ -10,11 +10,7 @@ afterEach(async () => {
 });
 
 async function freeUrls(count: number): Promise<string[]> {
-  const servers = Array.from({ length: count }, () => createServer());
-  for (const server of servers) await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const urls = servers.map((server) => `http://127.0.0.1:${(server.address() as AddressInfo).port}`);
-  for (const server of servers) await new Promise((resolve) => server.close(resolve));
-  return urls;
+  return (await freePorts(count)).map((port) => `http://127.0.0.1:${port}`);
 }
 
 /** Resolves when the cluster has exactly these members and all are voters. */

@@ -1,4 +1,4 @@
-import { type AddressInfo, createServer } from 'node:net';
+import { freeUrl } from '@quorate/base/testing';
 import { afterEach, expect, test, vi } from 'vitest';
 import { Election, KvError, open, type Quorate, RpcError, Session, TestClock } from './index.ts';
 
@@ -6,14 +6,6 @@ const members: Quorate[] = [];
 afterEach(async () => {
   await Promise.all(members.splice(0).map((member) => member.close()));
 });
-
-async function freeUrl(): Promise<string> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return `http://127.0.0.1:${port}`;
-}
 
 test('locks, elections and sessions wait for a quorum, while other writes are attempted once', async () => {
   const [a, b] = [await freeUrl(), await freeUrl()];

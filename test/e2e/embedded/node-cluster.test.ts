@@ -1,11 +1,11 @@
 /** Members that are embedded in workers of node:cluster, as under pm2. */
+
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { freeUrl } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
 
 const library = new URL('../../../dist/quorate.js', import.meta.url).href;
@@ -31,10 +31,7 @@ test('a second worker cannot listen on the port of the first', async () => {
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const path = join(directory, 'program.mjs');
   writeFileSync(path, program);
-  const placeholder = createServer().listen(0, '127.0.0.1');
-  await once(placeholder, 'listening');
-  const url = `http://127.0.0.1:${(placeholder.address() as AddressInfo).port}`;
-  await once(placeholder.close(), 'close');
+  const url = await freeUrl();
 
   const { stdout } = await promisify(execFile)(process.execPath, [path, url]);
 

@@ -1,4 +1,5 @@
 /** Tests every transport against a grpc-js server. */
+
 import { createServer, type Server as TcpServer } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -10,6 +11,7 @@ import {
   type ServerWritableStream,
   type sendUnaryData,
 } from '@grpc/grpc-js';
+import { freePort } from '@quorate/base/testing';
 import { ResponseHeader, Status } from '@quorate/proto';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { Client } from '../client.ts';
@@ -70,14 +72,6 @@ async function rejectionOf(promise: Promise<unknown>): Promise<unknown> {
     (value) => expect.unreachable(`responded with ${String(value)}`),
     (error: unknown) => error,
   );
-}
-
-/** Returns a free port by opening and closing a listener. */
-async function freePort(): Promise<number> {
-  const server = await listen();
-  const { port } = server.address() as { port: number };
-  await new Promise((resolve) => server.close(resolve));
-  return port;
 }
 
 async function listen(): Promise<TcpServer> {

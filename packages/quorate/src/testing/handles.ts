@@ -1,9 +1,10 @@
 /** Opens each kind of handle for the contract suite, which runs the same cases on all of them. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
+import { freeUrl } from '@quorate/base/testing';
 import { Client, type OpenOptions, open, type Quorate, type Tuning } from '../index.ts';
 import { openOn } from '../open.ts';
 import { sourcePlatform } from './source-thread.ts';
@@ -93,10 +94,4 @@ async function connect(
   }
 }
 
-export async function freeUrl(): Promise<string> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return `http://127.0.0.1:${port}`;
-}
+export { freeUrl };

@@ -1,9 +1,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger, silentMeter } from '@quorate/base';
-import { realClock as clock } from '@quorate/base/testing';
+import { realClock as clock, freeUrl } from '@quorate/base/testing';
 import { BootstrapPeer, BootstrapState, PeerJoinResponse, PeerMember } from '@quorate/proto';
 import { afterAll, afterEach, expect, test } from 'vitest';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
@@ -21,10 +20,7 @@ afterEach(async () => {
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 async function listening(hasSecret = true): Promise<{ url: string; transport: GrpcPeerTransport }> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  await new Promise((resolve) => server.close(resolve));
+  const url = await freeUrl();
   const secret = hasSecret ? { file: secretFile, isRequired: true } : undefined;
   const parts = { clock, logger: silentLogger, meter: silentMeter, version: 't' };
   const transport = new GrpcPeerTransport({ listenUrls: [url], advertiseUrls: [url], secret, ...parts });

@@ -2,7 +2,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { platform } from 'node:os';
 import { release } from '@quorate/apply';
 import { formatId, type Logger, type MemberId, silentLogger } from '@quorate/base';
-import { realClock as clock } from '@quorate/base/testing';
+import { realClock as clock, freeUrl } from '@quorate/base/testing';
 import {
   Message,
   MessageType,
@@ -30,14 +30,6 @@ const open: GrpcPeerTransport[] = [];
 afterEach(async () => {
   for (const transport of open.splice(0)) await transport.stop();
 });
-
-async function freeUrl(): Promise<string> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return `http://127.0.0.1:${port}`;
-}
 
 /** Polls until `check` passes, because connecting can be slow on a loaded host. */
 function soon(check: () => void): Promise<void> {

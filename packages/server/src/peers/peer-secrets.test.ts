@@ -1,10 +1,10 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect, createServer as createTlsServer } from 'node:tls';
 import { type Logger, type MemberId, silentLogger, silentMeter } from '@quorate/base';
-import { realClock as clock } from '@quorate/base/testing';
+import { realClock as clock, freePort } from '@quorate/base/testing';
 import { Message, PeerMember, Snapshot, SnapshotMetadata } from '@quorate/proto';
 import { selfSignedFiles, type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
@@ -43,10 +43,7 @@ interface Settings {
 
 /** A running member, and a way to send it requests. */
 async function started(id: MemberId, { secrets, isRequired = true, tls, logger = silentLogger }: Settings) {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
+  const port = await freePort();
   const url = `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${port}`;
   const secret = secrets && { file: write(`${id}`, ...secrets), isRequired };
   const parts = { clock, logger, meter: silentMeter, version: 't' };

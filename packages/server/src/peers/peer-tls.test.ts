@@ -1,9 +1,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger, silentMeter } from '@quorate/base';
-import { realClock as clock } from '@quorate/base/testing';
+import { realClock as clock, freePort } from '@quorate/base/testing';
 import { selfSignedFiles, type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
@@ -29,10 +28,7 @@ afterEach(async () => {
 });
 
 async function freeAddress(): Promise<string> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
+  const port = await freePort();
   return `127.0.0.1:${port}`;
 }
 

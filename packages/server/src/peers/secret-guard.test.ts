@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { silentLogger as logger } from '@quorate/base';
-import { realClock as clock } from '@quorate/base/testing';
+import { realClock as clock, freeUrl } from '@quorate/base/testing';
 import { Status, services } from '@quorate/proto';
 import { serviceHandlers } from '@quorate/rpc';
 import { expect, onTestFinished, test } from 'vitest';
@@ -27,10 +27,7 @@ function requiredSecrets(): PeerSecrets {
 
 /** An unauthenticated connection to a new peer port. */
 async function connectToPeerPort(secrets?: PeerSecrets): Promise<ClientHttp2Session> {
-  const placeholder = createServer().listen(0, '127.0.0.1');
-  await once(placeholder, 'listening');
-  const url = `http://127.0.0.1:${(placeholder.address() as AddressInfo).port}`;
-  await new Promise((resolve) => placeholder.close(resolve));
+  const url = await freeUrl();
   // Only members with `voters` add this method.
   const methods = serviceHandlers(services.peer, { seat: () => expect.unreachable() });
   const server = new PeerServer({ clock, logger, secrets, methods });

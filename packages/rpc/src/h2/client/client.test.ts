@@ -2,8 +2,10 @@
  * Tests the client against RFC 9113 and gRPC's PROTOCOL-HTTP2.md, using a raw socket as a
  * misbehaving server.
  */
+
 import { type AddressInfo, createServer } from 'node:net';
 import { platform } from 'node:os';
+import { freePort } from '@quorate/base/testing';
 import { DecodeError, Status } from '@quorate/proto';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import type { RpcConnection } from '../../client-api.ts';
@@ -413,10 +415,7 @@ describe('connection lifecycle', () => {
   });
 
   test('includes the address in a connection refused error', async () => {
-    const probe = createServer();
-    await new Promise<void>((resolve) => probe.listen(0, '127.0.0.1', resolve));
-    const { port } = probe.address() as AddressInfo;
-    await new Promise((resolve) => probe.close(resolve));
+    const port = await freePort();
     const refused = connect(port).unary('/a/b', nothing, 10_000);
     await expect(refused).rejects.toMatchObject({ status: Status.UNAVAILABLE, message: /ECONNREFUSED/ });
   });
