@@ -552,9 +552,10 @@ export class FleetReplica implements Replica, ReportedCluster {
       const isConfirmed = this.#clusterId !== 0n && this.#state.phase.at !== 'retiring' && (await this.#report());
       if (this.#closed.signal.aborted) return;
       failures = isConfirmed ? 0 : failures + 1;
-      if (failures >= failuresBeforeSearch) {
+      const member = memberIn(this.#state.phase);
+      if (member !== undefined && failures >= failuresBeforeSearch) {
         // The members that this one knows may all have been replaced, or have moved.
-        this.#finder.addSearchResults((await memberIn(this.#state.phase)?.search()) ?? []);
+        this.#finder.addSearchResults(await member.search());
       }
       this.#refreshSetAside();
       this.#route();
