@@ -289,3 +289,28 @@ test('a moved voter that finds no member reports its new address, and a new lear
     await s.sleep(15_000);
     expect(warnings()).toEqual([moved.name]);
   }));
+
+test.for([1, 2, 4])(
+  'a spare follows a recovery that it finds while its reports to the lost voters time out (seed %i)',
+  (seed) =>
+    simulate(seed, async (s) => {
+      const voters = await s.bootstrap();
+      for (const voter of voters) await s.stored(voter);
+      const { leader } = await s.call(voters[0], (db) => db.maintenance.status());
+      const survivor = voters.find(({ db }) => db!.memberId === leader)!;
+      const spare = s.start();
+      await s.put(spare, 'paid');
+      s.fleet.takeAway(
+        voters.filter((voter) => voter !== survivor),
+        'are cut off',
+      );
+      const lookup = vi.spyOn(spare, 'resolve').mockReturnValue([]);
+      await s.choose(survivor);
+      await s.force(survivor);
+      await s.put(s.start(survivor.spec), 'shipped');
+      await s.sleep(30_000);
+      lookup.mockRestore();
+      s.start();
+      expect(await s.stored(spare)).toEqual(['shipped', bump + 4]);
+    }),
+);
