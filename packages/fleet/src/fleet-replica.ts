@@ -347,6 +347,8 @@ export class FleetReplica implements Replica, ReportedCluster {
     for (;;) {
       const found = await discovery.round();
       const isSeatless = typeof found === 'object' && 'running' in found;
+      const running = isSeatless ? found.running : [];
+      this.#finder.addSearchResults(running.toSorted((a, b) => a.appliedIndex - b.appliedIndex));
       const outcome = isSeatless ? await this.#waitForSeat(discovery, found, stop) : found;
       if (outcome !== undefined) return outcome;
       await discovery.pause();
@@ -359,7 +361,6 @@ export class FleetReplica implements Replica, ReportedCluster {
     found: FoundCluster,
     stop: AbortSignal,
   ): Promise<NewMember | 'renewed' | undefined> {
-    this.#finder.addSearchResults(found.running.toSorted((a, b) => a.appliedIndex - b.appliedIndex));
     this.#dispatchAndReport({ type: 'found', own: discovery.own, cluster: found.recorded });
     for (;;) {
       const seat = await unlessAborted(this.#nextSeat.promise, stop);

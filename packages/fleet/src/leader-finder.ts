@@ -4,7 +4,7 @@ import { RpcError } from '@quorate/client';
 import type { Channel } from '@quorate/client/internal';
 import type { FoundReplica } from '@quorate/formation';
 import { type LogPosition, type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
-import { firstEpoch, historyContains, isEarlierEpoch, positionAt, unknownEpoch } from '@quorate/server';
+import { areForked, firstEpoch, historyContains, isEarlierEpoch, positionAt, unknownEpoch } from '@quorate/server';
 import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget, targetsOf } from './peer-target.ts';
 import type { SeatedMember } from './seated-member.ts';
 
@@ -29,7 +29,7 @@ export class LeaderFinder {
   readonly #members = new Map<MemberId, PeerMember>();
   /** Where members have responded since then, which may not be their listed URLs. */
   readonly #found = new Map<MemberId, string>();
-  /** The members that `join` has led to since then. */
+  /** The members that `join` led to in the latest search since then. */
   #listed: readonly FoundReplica[] = [];
   /** The last committed entry in that response, if it had a history. */
   #committed: LogPosition | undefined;
@@ -86,7 +86,7 @@ export class LeaderFinder {
           continue;
         }
         if (response.isForeign) reason = foreignReason;
-        else if (!this.#mayFollow(response, request, view?.leader)) {
+        else if (!this.#isUnchanged(response, request, view?.leader) && !this.#isListed(response, target)) {
           reason = unlistedReason;
           continue;
         }
@@ -109,13 +109,21 @@ export class LeaderFinder {
   }
 
   /** A copy may have taken a remembered address, so only `join` can lead to another epoch or history. */
-  #mayFollow(response: PeerSeatResponse, request: PeerSeatRequest, ownLeader: MemberId | undefined): boolean {
+  #isUnchanged(response: PeerSeatResponse, request: PeerSeatRequest, ownLeader: MemberId | undefined): boolean {
     const { leader, epoch, history } = response;
     // Raft has already compared the history of a member's own leader.
     const last = leader === ownLeader ? undefined : this.#committed;
     const isFork = history !== undefined && last !== undefined && historyContains(history, last) === 'no';
-    if (!isFork && epoch <= Math.max(request.epoch, firstEpoch)) return true;
-    return this.#listed.some((one) => one.leader === leader && !isEarlierEpoch(one.epoch ?? unknownEpoch, epoch));
+    return !isFork && epoch <= Math.max(request.epoch, firstEpoch);
+  }
+
+  /** Whether `join` has led to the cluster that responded. Member IDs do not suffice, because a copy has the same. */
+  #isListed({ leader, epoch, history }: PeerSeatResponse, target: PeerTarget): boolean {
+    return this.#listed.some(({ epoch: polledEpoch = unknownEpoch, ...polled }) => {
+      if (polled.leader !== leader || areForked(polled.history, history)) return false;
+      // A pending recovery hides its epoch from polls, so only its address identifies it.
+      return polledEpoch === unknownEpoch ? polled.url === target.url : polledEpoch === epoch;
+    });
   }
 
   #startOver({ history }: PeerSeatResponse): void {
@@ -131,6 +139,7 @@ export class LeaderFinder {
     const remote = [
       ...(current?.id === this.#leader ? [current] : []),
       ...found,
+      ...this.#listed.map(({ memberId: id, url }) => ({ id, url })),
       ...targetsOf([...this.#members.values()]),
     ];
     // The replica's own member needs no URL.

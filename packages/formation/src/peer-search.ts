@@ -166,7 +166,9 @@ function votersFollowedBy(
   if (spare?.at !== 'forming' || spare.state.clusterId === 0n) return [];
   return spare.state.knownUrls.filter((url) => {
     const voter = responses.get(url);
-    return voter?.at === 'running' && !isEarlierEpoch(spare.state.epoch, voter.info.epoch ?? unknownEpoch);
+    // A pending recovery hides its epoch along with its members.
+    if (voter?.at !== 'running' || voter.info.members.length === 0) return false;
+    return !isEarlierEpoch(spare.state.epoch, voter.info.epoch ?? unknownEpoch);
   });
 }
 
