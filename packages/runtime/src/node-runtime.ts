@@ -45,7 +45,7 @@ export interface NodeRuntimeOptions {
   /** Whether the member has its own I/O threads. By default it uses libuv's pool. */
   readonly hasIoThreads?: boolean;
   /** Called when the cluster no longer recognizes this member. */
-  readonly onRejected: (error: StartError, hasRemovedItself?: boolean) => void;
+  readonly onRejected: (error: StartError) => void;
   /** Must terminate the process. Also called when one of the directories is replaced. */
   readonly onFatal: (error: unknown) => void;
 }

@@ -45,7 +45,7 @@ import { MembershipChanges } from './membership/membership-changes.ts';
 import { PeerAdmission } from './membership/peer-admission.ts';
 import { publish } from './membership/publish.ts';
 import { promoteWhenCaughtUp, type SelfPromotion } from './membership/self-promotion.ts';
-import { unappliedChangesOf } from './membership/unapplied-changes.ts';
+import { pendingRemovalsOf, unappliedChangesOf } from './membership/unapplied-changes.ts';
 import type { PeerIdentity } from './peers/peer-transport.ts';
 import { activeAlarm, usageLagMs } from './problems/active-alarm.ts';
 import { HealthMonitor } from './problems/health-monitor.ts';
@@ -216,12 +216,13 @@ export class Member implements MemberServices {
       members: () => live.current?.members,
       appliedIndex: () => live.appliedIndex,
       unapplied: unappliedChangesOf(data.entries, data.appliedIndex, data.hardState.commit),
+      pendingRemovals: () => pendingRemovalsOf(consensus.rawNode, live.appliedIndex),
       makeDurable: () => live.persistRemovals(),
       rejectionsChanged: () => {
         if (live.isServing && !live.stopping) this.#connectPeers();
       },
-      onRejected: (error, hasRemovedItself) => {
-        if (!live.stopping) (host.onRejected ?? host.onFatal)(error, hasRemovedItself);
+      onRejected: (error) => {
+        if (!live.stopping) (host.onRejected ?? host.onFatal)(error);
       },
     });
     const quota = new Quota({ limitBytes: config.quotaBackendBytes, logger, meter });
@@ -377,6 +378,11 @@ export class Member implements MemberServices {
   /** The history of the log, for `historyContains`. Also available after the member has stopped. */
   get logHistory(): LogHistory {
     return this.#layers.consensus.historyGuard.history;
+  }
+
+  /** Whether the member was removed by a successful call to its own API. */
+  get hasRemovedItself(): boolean {
+    return this.#admission.hasRemovedItself;
   }
 
   /** The leader that delivered the whole log, if the member has just applied its own removal from that log. */

@@ -136,7 +136,7 @@ export interface Runtime {
    * directory was replaced. The host should stop it gracefully, report the reason, and not restart
    * it. Default: {@link onFatal}.
    */
-  readonly onRejected?: (error: StartError, hasRemovedItself?: boolean) => void;
+  readonly onRejected?: (error: StartError) => void;
   /**
    * Called once on an unrecoverable error, such as a disk failure or a violated invariant. The
    * process must exit.

@@ -288,3 +288,30 @@ test.each(['is acknowledged', 'has stopped the peer'])(
     expect(left.running!.state.members.list()).toHaveLength(1);
   },
 );
+
+test.each([
+  ['running', 2],
+  ['running', 4],
+  ['restarted', 5],
+  ['restarted', 6],
+])('a learner does not stop a %s member whose vote is still needed (seed %i)', async (state, seed) => {
+  const cluster = await startedCluster(seed, 2);
+  const [left, removed] = [cluster.leader()!, cluster.members.find((member) => member !== cluster.leader())!];
+  const id = removed.id!;
+  await add(cluster, 'n1', true);
+  const learner = joiner(cluster, 'n1', left.running!);
+  learner.start();
+  await cluster.run(3_000);
+  left.diskDelayMs = removed.diskDelayMs = 200;
+  remove(left.running!, removed.running!).catch(() => {});
+  await cluster.runUntil('the removal', () => learner.running!.state.members.wasRemoved(id), 5_000);
+  left.crash('power');
+  if (state === 'restarted') removed.crash('power');
+  left.diskDelayMs = removed.diskDelayMs = 0;
+  removed.start();
+  await cluster.run(5_000);
+  left.start();
+  await cluster.runUntil('a leader', () => left.running?.leadership.isLeader === true, 20_000);
+  await cluster.runUntil('the removed member to exit', () => !removed.alive, 5_000);
+  expect(removed.startError).toContain('permanently removed');
+});

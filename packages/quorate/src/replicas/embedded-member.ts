@@ -31,7 +31,7 @@ export interface ReplicaContext {
   readonly broken: AbortSignal;
   readonly onFatal: (error: unknown) => void;
   /** Called when the cluster rejects the member, for example because it was removed. */
-  readonly onRejected: (error: StartError, hasRemovedItself?: boolean) => void;
+  readonly onRejected: (error: StartError) => void;
   /** The replica of a fleet that runs the member. */
   readonly fleet?: MemberHostContext;
   /** Collects the member's own series. Default: the `meter` option. */
@@ -156,9 +156,9 @@ export class EmbeddedMember implements Replica {
   static async start(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedMember> {
     const onFatal = (error: unknown): void => context.onFatal(withRecoveryGuide(error));
     let started: EmbeddedMember | undefined;
-    const onRejected = (error: StartError, hasRemovedItself = false): void => {
-      if (hasRemovedItself && started !== undefined) started.#expectClose(() => context.onRejected(error));
-      else context.onRejected(error);
+    const onRejected = (error: StartError): void => {
+      if (started === undefined || !started.#parts.member.hasRemovedItself) context.onRejected(error);
+      else started.#expectClose(() => context.onRejected(error));
     };
     try {
       const host = await EmbeddedHost.open(options, { ...context, onFatal, onRejected });

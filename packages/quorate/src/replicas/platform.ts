@@ -88,7 +88,7 @@ export interface ExclusiveStorage extends Storage {
 export interface MemberEnvironment {
   readonly logs: MemberLogs;
   readonly meter: Meter;
-  readonly onRejected: (error: StartError, hasRemovedItself?: boolean) => void;
+  readonly onRejected: (error: StartError) => void;
   readonly onFatal: (error: unknown) => void;
   /** Further methods for the peer port. */
   readonly peerMethods?: readonly ServiceMethod[] | undefined;

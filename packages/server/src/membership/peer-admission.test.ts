@@ -16,6 +16,7 @@ function setUp(unapplied: UnappliedChanges = { lastIndex: 0, addedIds: [], remov
   const applied = { index: 0 };
   const clock = new ManualClock();
   const removed = new Set<MemberId>();
+  const pending = new Set<MemberId>();
   const incarnations = new Map<MemberId, bigint>();
   const rejectedWith: string[] = [];
   const durable: (() => void)[] = [];
@@ -37,6 +38,7 @@ function setUp(unapplied: UnappliedChanges = { lastIndex: 0, addedIds: [], remov
     members: () => members,
     appliedIndex: () => applied.index,
     unapplied,
+    pendingRemovals: () => [...pending],
     makeDurable: () => new Promise<void>((resolve) => durable.push(resolve)),
     rejectionsChanged: () => rejectionChanges++,
     onRejected: (error) => rejectedWith.push(error.message),
@@ -50,6 +52,7 @@ function setUp(unapplied: UnappliedChanges = { lastIndex: 0, addedIds: [], remov
     applied,
     clock,
     removed,
+    pending,
     incarnations,
     rejectedWith,
     admission,
@@ -91,7 +94,7 @@ test('a member that its peers reject exits once, with advice', () => {
   expect(rejectedWith).toEqual([expect.stringMatching(/already been bootstrapped.*kvctl member remove 1/)]);
 });
 
-test('a member that applied its own removal waits up to a minute for a peer to confirm it', () => {
+test('a member that applied its own removal waits up to a minute for a voter to confirm it', () => {
   const { clock, removed, rejectedWith, admission } = setUp();
   removed.add(1n);
   admission.membersChanged();
@@ -152,4 +155,21 @@ test.each(['timeout', 'stopped'])('fails its own removal with %s if only a learn
   clock.advance(5_000);
   await expect(confirmed).rejects.toMatchObject({ code });
   expect(rejectedWith).toEqual([]);
+});
+
+test.each(['pending', 'removed'] as const)('waits a minute for a voter if a learner rejects it: %s', (stage) => {
+  const { clock, admission, rejectedWith, ...removals } = setUp();
+  removals[stage].add(1n);
+  admission.membersChanged();
+  admission.rejectedBy(4n, PeerRejection.removed);
+  clock.advance(59_999);
+  expect([rejectedWith, admission.hasAppliedOwnRemoval]).toEqual([[], stage === 'removed']);
+  clock.advance(1);
+  expect(rejectedWith).toEqual([expect.stringContaining('permanently removed')]);
+});
+
+test('exits immediately if a learner reports a removal that is not in its log', () => {
+  const { admission, rejectedWith } = setUp();
+  admission.rejectedBy(4n, PeerRejection.removed);
+  expect(rejectedWith).toEqual([expect.stringContaining('permanently removed')]);
 });

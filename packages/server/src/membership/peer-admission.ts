@@ -30,16 +30,18 @@ export interface PeerAdmissionOptions {
   readonly appliedIndex: () => number;
   /** The changes that were committed but not applied at startup. */
   readonly unapplied: UnappliedChanges;
+  /** Returns the members whose removal is in the log, committed or not, but is not applied yet. */
+  readonly pendingRemovals: () => readonly MemberId[];
   /** Resolves once everything applied so far is durable. */
   readonly makeDurable: () => Promise<unknown>;
   /** Called when the set of rejected members changes, so that their streams can be closed. */
   readonly rejectionsChanged: () => void;
   /** Called at most once. Must stop this member. */
-  readonly onRejected: (error: StartError, hasRemovedItself?: boolean) => void;
+  readonly onRejected: (error: StartError) => void;
 }
 
 /**
- * How long a member that applied its own removal waits for a peer to confirm it. Until a peer knows
+ * How long a member that knows of its own removal waits for a voter to confirm it. Until a voter knows
  * that the removal is committed, this member's vote may still be needed: in a two-member cluster,
  * the remaining member cannot be elected without it.
  */
@@ -56,6 +58,7 @@ export class PeerAdmission {
   #confirmationTimer: Timer | undefined;
   /** The pending calls of {@link confirmOwnRemoval}. */
   readonly #ownRemovals = new Set<Deferred<void>>();
+  #hasAppliedOwnRemoval = false;
   #hasRemovedItself = false;
   #isRejected = false;
   #epoch = unknownEpoch;
@@ -95,7 +98,12 @@ export class PeerAdmission {
 
   /** Also available after the member has stopped. */
   get hasAppliedOwnRemoval(): boolean {
-    return this.#confirmationTimer !== undefined;
+    return this.#hasAppliedOwnRemoval;
+  }
+
+  /** Whether a call of {@link confirmOwnRemoval} has succeeded. */
+  get hasRemovedItself(): boolean {
+    return this.#hasRemovedItself;
   }
 
   /** Whether the member was removed, in which case its messages are ignored. */
@@ -121,14 +129,18 @@ export class PeerAdmission {
     }
   }
 
-  /** Stops this member because a peer rejected it. */
+  /** Stops this member because a peer rejected it, unless the remaining voters may still need its vote. */
   rejectedBy(peer: MemberId, rejection: PeerRejection): void {
     // A replay dials former members, which may belong to a cluster that this one has superseded.
     if (this.#isRemovedInReplay(peer)) return;
     const { clock, logger, members } = this.#options;
+    if (rejection === PeerRejection.removed && members()?.get(peer)?.isLearner && this.#expectsRemoval()) {
+      this.#awaitConfirmation();
+      return;
+    }
     logger.warn('a peer rejected this member', { peer: formatId(peer), reason: rejection });
     if (rejection !== PeerRejection.removed || this.#ownRemovals.size === 0) this.#reject(rejection);
-    else if (members()?.get(peer)?.isLearner !== true) {
+    else {
       this.#hasRemovedItself = true;
       for (const confirmed of this.#ownRemovals) confirmed.resolve();
       // The response goes first.
@@ -138,7 +150,7 @@ export class PeerAdmission {
 
   /**
    * Handles a membership change, or the initial membership at startup. If this member was removed,
-   * it waits for a peer's confirmation and exits. If its ID is bound to another data directory, it
+   * it waits for a voter's confirmation and exits. If its ID is bound to another data directory, it
    * exits immediately. That happens when it started without data while no informed peer was
    * reachable, and now receives the log.
    */
@@ -157,17 +169,30 @@ export class PeerAdmission {
       return;
     }
     this.#persistRemovals();
-    if (this.#confirmationTimer !== undefined || members?.wasRemoved(memberId) !== true) return;
-    logger.warn('this member was removed from the cluster; waiting for a peer to confirm the removal', {
-      member: formatId(memberId),
-      limitMs: confirmationTimeoutMs,
-    });
-    this.#confirmationTimer = clock.after(confirmationTimeoutMs, () => this.#reject(PeerRejection.removed));
+    if (members?.wasRemoved(memberId) !== true) return;
+    this.#hasAppliedOwnRemoval = true;
+    this.#awaitConfirmation();
   }
 
   stop(): void {
     this.#confirmationTimer?.cancel();
     for (const confirmed of this.#ownRemovals) confirmed.reject(new KvError('stopped'));
+  }
+
+  /** False if a quorum has removed this member without its help, or a forced recovery has. */
+  #expectsRemoval(): boolean {
+    const { memberId, pendingRemovals } = this.#options;
+    return this.#hasAppliedOwnRemoval || this.#ownRemovals.size > 0 || pendingRemovals().includes(memberId);
+  }
+
+  #awaitConfirmation(): void {
+    if (this.#confirmationTimer !== undefined) return;
+    const { memberId, clock, logger } = this.#options;
+    logger.warn('this member was removed from the cluster; waiting for a voter to confirm the removal', {
+      member: formatId(memberId),
+      limitMs: confirmationTimeoutMs,
+    });
+    this.#confirmationTimer = clock.after(confirmationTimeoutMs, () => this.#reject(PeerRejection.removed));
   }
 
   #isRemovedInReplay(id: MemberId): boolean {
@@ -192,7 +217,7 @@ export class PeerAdmission {
     if (this.#isRejected) return;
     this.#isRejected = true;
     const { memberId, names, onRejected } = this.#options;
-    onRejected(rejectedMemberError(memberId, rejection, names), this.#hasRemovedItself);
+    onRejected(rejectedMemberError(memberId, rejection, names));
   }
 }
 

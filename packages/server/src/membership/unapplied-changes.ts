@@ -1,10 +1,11 @@
 /**
- * Summarizes the membership changes that a member has committed but not applied when it starts. Until it has applied
+ * Summarizes the membership changes that a member has in its log but has not applied. Until it has applied
  * them, its member list describes a past state (docs/internals/recovery.md).
  */
 import { membershipChangeOf } from '@quorate/apply';
 import type { MemberId } from '@quorate/base';
 import { type Entry, EntryType } from '@quorate/proto';
+import type { RawNode } from '@quorate/raft';
 
 export interface UnappliedChanges {
   /** The index of the last change, or 0 if there is none. */
@@ -28,4 +29,11 @@ export function unappliedChangesOf(
     addedIds: changes.flatMap((change) => (change.kind === 'add' ? [change.member.id] : [])),
     removedIds: changes.flatMap((change) => (change.kind === 'remove' ? [change.id] : [])),
   };
+}
+
+/** Returns the members that the entries after `appliedIndex` remove, including uncommitted entries. */
+export function pendingRemovalsOf(node: RawNode, appliedIndex: number): readonly MemberId[] {
+  const { logStart, lastIndex } = node;
+  const entries = node.entries(Math.max(appliedIndex, logStart.index) + 1, lastIndex + 1);
+  return unappliedChangesOf(entries, appliedIndex, lastIndex).removedIds;
 }

@@ -97,7 +97,8 @@ export class Operator extends BaseWorkload {
         isLast = this.isHealed;
         const victim = chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members);
         const isRemovable = this.isRemovable(victim);
-        if (members.length < sizeMax && (!isRemovable || chance(random, 60))) await this.add();
+        const replaced = isRemovable && chance(random, 30) ? victim : undefined;
+        if (members.length < sizeMax && (!isRemovable || chance(random, 60))) await this.add(replaced);
         else if (isRemovable) await this.remove(victim);
         // A sole voter may always add a second one, which would then have to start.
         const mayRace = cluster.config.strictReconfigCheck && members.length > 1 && this.#addedCount > 0;
@@ -106,8 +107,8 @@ export class Operator extends BaseWorkload {
     };
   }
 
-  /** Adds a voter, directly or as a learner that is then promoted. */
-  async add(): Promise<void> {
+  /** Adds a voter, directly or as a learner that is then promoted. Removes `replaced` before the promotion. */
+  async add(replaced?: SimMember): Promise<void> {
     const { random, tally } = this.context;
     const name = `n${++this.#addedCount}`;
     const url = `http://${name}:2380`;
@@ -122,6 +123,7 @@ export class Operator extends BaseWorkload {
     });
     tally('members added');
     await this.#join(name, url, id);
+    if (replaced !== undefined) await this.remove(replaced);
     if (!isLearner) return;
     await this.#until(`${name} is promoted`, async () => {
       const { error } = await this.#send(memberPromote, { id });
@@ -205,9 +207,10 @@ export class Operator extends BaseWorkload {
     }
   }
 
-  /** A removed member that knows no current member can neither learn of its removal nor disrupt. */
+  /** A removed member that knows no current member as a voter cannot have its removal confirmed, or disrupt. */
   #isLost({ serving }: SimMember): boolean {
-    return serving !== undefined && this.context.cluster.members.every(({ id }) => !serving.state.members.has(id!));
+    const isKnownVoter = ({ id }: SimMember): boolean => serving?.state.members.get(id!)?.isLearner === false;
+    return serving !== undefined && !this.context.cluster.members.some(isKnownVoter);
   }
 
   async #until<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> {
