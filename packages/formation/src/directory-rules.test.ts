@@ -193,6 +193,8 @@ test('refuses to restart if and only if the cluster has removed the member', () 
   expect([restart(), restart(peer), restart({ ...without, clusterId: 8n })]).toEqual(['start', 'start', 'start']);
   // A lagging peer may not know the member yet, and a new peer has an empty member list.
   expect(restart({ ...without, appliedIndex: 8 }, { ...peer, members: [] })).toBe('start');
+  const learners = without.members.map((one) => ({ ...one, isLearner: one.id === without.memberId }));
+  expect(restart({ ...without, members: learners })).toBe('start');
   expect(restart(peer, without)).toContain('permanently removed');
 });
 

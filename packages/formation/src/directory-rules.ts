@@ -212,9 +212,12 @@ export function mustConfirmRecovery(own: Lineage, running: Neighbors['running'])
 }
 
 /** Only a voter forgets a leader that has gone silent. */
-function hasQuorum({ leader, memberId, members }: FoundReplica): boolean {
-  const isVoter = members.some(({ id, isLearner }) => id === memberId && !isLearner);
-  return leader === memberId || (isVoter && leader !== noMember);
+function hasQuorum(one: FoundReplica): boolean {
+  return one.leader === one.memberId || (isVoter(one) && one.leader !== noMember);
+}
+
+function isVoter({ memberId, members }: FoundReplica): boolean {
+  return members.some(({ id, isLearner }) => id === memberId && !isLearner);
 }
 
 /** Whether `other` belongs to another cluster, which `own` has not superseded by serving as its restore. */
@@ -258,7 +261,10 @@ function checkOwner({ stored, memberId }: MemberDirectory, settings: StartSettin
   return mismatch === undefined ? undefined : reject(mismatch);
 }
 
-/** Covers a removed member whose known peers are all gone too, and so cannot notify it. */
+/**
+ * Covers a removed member whose known peers are all gone too, and so cannot notify it. If only a
+ * learner knows of the removal, the remaining voters may still need this member's vote.
+ */
 function checkRemoval(
   own: MemberDirectory,
   settings: StartSettings,
@@ -266,8 +272,7 @@ function checkRemoval(
   names: SettingNames,
 ): StartDecision | undefined {
   const later = running.filter(
-    ({ clusterId, appliedIndex, members }) =>
-      clusterId === own.clusterId && appliedIndex >= own.stored.appliedIndex && members.length > 0,
+    (one) => one.clusterId === own.clusterId && one.appliedIndex >= own.stored.appliedIndex && isVoter(one),
   );
   const isRemoved = later.some(({ members }) => !members.some(({ id }) => id === own.memberId));
   if (!isRemoved || !mayMissRemoval(own, settings)) return undefined;

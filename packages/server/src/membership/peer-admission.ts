@@ -231,7 +231,7 @@ export function rejectedMemberError(memberId: MemberId, rejection: PeerRejection
   if (rejection === PeerRejection.removed) {
     return new StartError(
       `the member has been permanently removed from the cluster (member ${id}). Keep its data directory until you have checked ` +
-        `that the running cluster has your data. To run a member here again, add it with ${names.memberAdd} and start it on ` +
+        `that the running cluster has a quorum and your data. To run a member here again, add it with ${names.memberAdd} and start it on ` +
         `a new data directory with ${names.existingState}`,
     );
   }
