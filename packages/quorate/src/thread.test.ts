@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { BroadcastChannel } from 'node:worker_threads';
 import { Server } from '@grpc/grpc-js';
 import { Deferred, FatalError, StorageError, silentLogger, silentMeter } from '@quorate/base';
+import { freeUrl } from '@quorate/base/testing';
 import { ListenError } from '@quorate/rpc';
 import { borrowDataDir, nodeClock, referenceTo, SharedDataDir } from '@quorate/runtime';
 import { StartError } from '@quorate/server';
@@ -21,7 +22,6 @@ import { cloneableOptions, type DurableOptions, type OpenOptions, parseOpenOptio
 import type { Quorate } from './quorate.ts';
 import { TestClock } from './test-clock.ts';
 import { untilHit, withClientPort } from './testing/cache-hits.ts';
-import { freeUrl } from './testing/handles.ts';
 import { sourcePlatform } from './testing/source-thread.ts';
 
 const eventually = { timeout: 30_000 };

@@ -93,5 +93,3 @@ async function connect(
     }
   }
 }
-
-export { freeUrl };
