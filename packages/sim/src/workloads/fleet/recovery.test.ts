@@ -314,3 +314,25 @@ test.for([1, 2, 4])(
       expect(await s.stored(spare)).toEqual(['shipped', bump + 4]);
     }),
 );
+
+test('a spare whose join lists only itself follows no pending recovery at a remembered address', () =>
+  simulate(
+    1,
+    async (s) => {
+      const survivor = s.start();
+      await s.put(survivor, 'open');
+      const spare = s.start();
+      await s.put(spare, 'paid');
+      const lookup = vi.spyOn(spare, 'resolve').mockReturnValue([spare.spec.address]);
+      await s.choose(survivor);
+      await s.force(survivor);
+      s.start(survivor.spec);
+      await s.sleep(30_000);
+      await expect(s.call(spare, (db) => db.kv.get('order', {}, { timeoutMs: 1_000 }))).rejects.toThrow(
+        /deadline|timed out|unavailable/i,
+      );
+      lookup.mockRestore();
+      expect(await s.put(spare, 'shipped')).toBe(bump + 4);
+    },
+    1,
+  ));
