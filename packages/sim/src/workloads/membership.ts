@@ -109,7 +109,7 @@ export class Operator extends BaseWorkload {
 
   /** Adds a voter, directly or as a learner that is then promoted. Removes `replaced` before the promotion. */
   async add(replaced?: SimMember): Promise<void> {
-    const { random, tally } = this.context;
+    const { cluster, random, tally } = this.context;
     const name = `n${++this.#addedCount}`;
     const url = `http://${name}:2380`;
     const isLearner = chance(random, 70);
@@ -122,8 +122,10 @@ export class Operator extends BaseWorkload {
       return response?.member;
     });
     tally('members added');
+    // A learner's ports reject a removal, but these requests bypass their guards.
+    const voters = [...cluster.members];
     await this.#join(name, url, id);
-    if (replaced !== undefined) await this.remove(replaced);
+    if (replaced !== undefined) await this.remove(replaced, voters);
     if (!isLearner) return;
     await this.#until(`${name} is promoted`, async () => {
       const { error } = await this.#send(memberPromote, { id });
@@ -153,14 +155,14 @@ export class Operator extends BaseWorkload {
     cluster.members.push(joined);
   }
 
-  async remove(victim: SimMember): Promise<void> {
+  async remove(victim: SimMember, through?: readonly SimMember[]): Promise<void> {
     const { cluster, tally } = this.context;
     const wasLeader = victim === cluster.leader();
     const outcome = await this.#until(`${victim.name} is removed`, async () => {
       const list = (await this.#send(memberList, { linearizable: true })).response?.members;
       const known = list?.find(({ peerURLs }) => peerURLs.includes(victim.url));
       if (known === undefined) return list;
-      return (await this.#send(memberRemove, { id: known.id })).response;
+      return (await this.#send(memberRemove, { id: known.id }, through)).response;
     });
     tally('members removed');
     this.#removedLeader(wasLeader);
@@ -231,13 +233,14 @@ export class Operator extends BaseWorkload {
   #send<Request, Response>(
     method: MethodInfo<Request, Response, false, false>,
     request: Partial<Request>,
+    through: readonly SimMember[] = this.context.cluster.members,
   ): Promise<Result<Response>> {
     const { cluster, random } = this.context;
     // An update that changes nothing competes with the real change.
     const { id, url } = pick(random, cluster.members);
     if (id !== undefined && chance(random, 15))
       void cluster.requests.send(pick(random, cluster.members), memberUpdate, { id, peerURLs: [url] });
-    return cluster.within(2_000, cluster.requests.send(pick(random, cluster.members), method, request));
+    return cluster.within(2_000, cluster.requests.send(pick(random, through), method, request));
   }
 }
 
