@@ -25,7 +25,8 @@ export class StateMonitor {
   /** The states that have been rebuilt, or that started empty. */
   readonly #trusted = new WeakSet<StateMachine>();
   readonly #rebuiltRestore: MarkReached;
-  readonly #rebuiltSessions: MarkReached;
+  /** Declared with the first write session, because most workloads have none. */
+  #rebuiltSessions: MarkReached | undefined;
   #commitCount = 0;
   #restoreCount = 0;
 
@@ -33,7 +34,6 @@ export class StateMonitor {
     this.#cluster = cluster;
     this.#random = cluster.fork('state monitor');
     this.#rebuiltRestore = cluster.sometimes.declare('state: a restored state is compared with its store', 15);
-    this.#rebuiltSessions = cluster.sometimes.declare('state: write sessions are rebuilt from a store', 5);
     cluster.onCrashPoint = (host, name) => this.#reached(host, name);
   }
 
@@ -45,7 +45,7 @@ export class StateMonitor {
     const { state, identity } = member;
     const actual = { ...memoryParts(state), ...indexParts(state) };
     const index = state.applyLoop.appliedIndex;
-    this.#rebuiltSessions(state.sessions.count > 0);
+    this.#rebuiltSessions?.(state.sessions.count > 0);
     const rebuilt = await rebuildState(config, identity.memberId, state.backend);
     const expected = { ...memoryParts(rebuilt), ...indexParts(rebuilt) };
     rebuilt.store.close();
@@ -67,6 +67,8 @@ export class StateMonitor {
     const { state, identity } = member;
     const index = state.applyLoop.appliedIndex;
     if (state.store.currentRevision === 1) this.#trusted.add(state);
+    if (state.sessions.count > 0)
+      this.#rebuiltSessions ??= this.#cluster.sometimes.declare('state: write sessions are rebuilt from a store', 5);
     const parts = index % fullComparisonInterval === 0 ? memoryParts(state) : summaryParts(state);
     const key = `${identity.clusterId} ${forkCount} ${index}`;
     const first = getOrInsert(this.#reference, key, () => ({ name: host.name, parts }));
