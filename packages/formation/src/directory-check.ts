@@ -76,6 +76,7 @@ export async function checkMemberDirectory(
   const directory = {
     kind: 'member',
     ...own,
+    hasGap: appliedIndex < stored.logStart,
     divergence: seat?.divergence,
     isRecoveryPending,
     isAbandoned: seat?.hasYielded === true && isRecoveryPending,

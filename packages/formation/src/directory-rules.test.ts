@@ -260,3 +260,13 @@ describe('a directory whose cluster has gone on without it', () => {
     ]);
   });
 });
+
+test.each([
+  ['a voter', {}, 'start'],
+  ['a member that is not in its own list', { members: voter.members.slice(1) }, 'reject'],
+  ['a member that has yet to install its snapshot', { members: voter.members.slice(1), hasGap: true }, 'start'],
+  ['the last voter, whose removal will be rejected', { members: [] }, 'start'],
+])('decides whether to force a new cluster on %s', (_name, changes, expected) => {
+  const forced = settings([1n], { forceNewCluster: true });
+  expect(decideStart({ ...directoryOf(voter), ...changes }, forced, noNeighbors, kvdSettingNames).at).toBe(expected);
+});

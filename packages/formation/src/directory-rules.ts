@@ -50,6 +50,8 @@ export interface MemberDirectory extends Lineage {
   readonly kind: 'member';
   /** The member list in the store, and the index at which it is. */
   readonly stored: { readonly members: readonly Member[]; readonly appliedIndex: number };
+  /** Whether the store ends before the log starts, so that `members` may lack changes. */
+  readonly hasGap?: boolean;
   /** Why the data has diverged, if an earlier process has found that. */
   readonly divergence?: string | undefined;
   /** Whether it is a pending forced recovery that has yielded to a serving quorum before. */
@@ -119,6 +121,7 @@ export function decideStart(
   return (
     checkOwner(directory, settings) ??
     checkRecordedFault(directory, settings) ??
+    checkSurvivor(directory, settings) ??
     checkRemoval(directory, settings, neighbors, names) ??
     checkSettings(directory, settings, names) ??
     checkSuccessors(directory, settings, neighbors.running, names) ??
@@ -171,6 +174,18 @@ function checkRecordedFault(
   return reject(
     'the data directory holds a forced recovery that has accepted no write, and an earlier process found that the cluster ' +
       `that it would replace had a quorum. That cluster may have newer writes. Nothing was changed: ${abandonAdvice}`,
+  );
+}
+
+/** A forced recovery can promote a learner, but cannot add a member, and a removed ID is never reused. */
+function checkSurvivor(own: MemberDirectory, settings: StartSettings): StartDecision | undefined {
+  const { memberId, members, hasGap = false } = own;
+  if (!settings.forceNewCluster || hasGap || members.some(({ id }) => id === memberId)) return undefined;
+  // The removal of the last voter is rejected when it is applied.
+  if (members.every(({ isLearner }) => isLearner)) return undefined;
+  return reject(
+    `cannot force a new cluster: member ${formatId(memberId)} was removed, or had not finished joining. No data was changed. ` +
+      'Use another survivor, or restore this store: see "Quorum is lost" in docs/troubleshooting.md',
   );
 }
 

@@ -68,10 +68,11 @@ export async function forceNewCluster(fleet: Fleet, survivor: Replica): Promise<
     const member = await startMember(config, { ...host.runtime(), peers: standaloneTransport(), onChanges() {} });
     await member.published();
     await member.stop();
-    sim.crash('process');
   };
+  let failure: unknown;
   const program = (host: ProgramHost): Program => {
-    cluster.spawn(run(host));
+    const exited = run(host).catch((error: unknown) => (failure = error));
+    cluster.spawn(exited.then(() => sim.crash('process')));
     return { stop: () => Promise.resolve() };
   };
   const sim = cluster.createMember(config, { program });
@@ -79,6 +80,7 @@ export async function forceNewCluster(fleet: Fleet, survivor: Replica): Promise<
   cluster.trace.addFault(`kvd runs with --force-new-cluster on the volume of ${survivor.name}`);
   sim.start();
   await cluster.waitFor(() => (sim.alive ? 'kvd to force a new cluster' : undefined));
+  if (failure !== undefined) throw failure;
 }
 
 /** Recovers from the replica whose store has the most writes. Resolves to false if none has any. */
@@ -89,8 +91,15 @@ export async function recoverFromBest(fleet: Fleet): Promise<boolean> {
   if (survivor === undefined) return false;
   const kept = await storedOn(survivor.spec.volume);
   site.keepOnly((key) => kept.has(key));
-  await forceNewCluster(fleet, survivor);
-  fleet.create(survivor.spec);
+  try {
+    await forceNewCluster(fleet, survivor);
+    fleet.create(survivor.spec);
+  } catch (error) {
+    // The volume may be a snapshot of a member that was joining or leaving.
+    if (!String(error).includes('cannot force a new cluster')) throw error;
+    site.keepOnly(() => false);
+    fleet.create({ ...survivor.spec, volume: new Volume() });
+  }
   return true;
 }
 
