@@ -121,10 +121,10 @@ export class FleetDiscovery extends Discovery<FoundCluster | 'renewed'> {
     if (current.length > 0) return current;
     const listed = members.find(({ isListed }) => isListed);
     const { url } = listed ?? members[0]!;
-    const reason = `the member at ${url} is not followed, because a forced recovery has superseded it`;
+    const reason = `the member at ${url} is not followed, because a forced recovery or a restore has superseded it`;
     this.waitForLeader(
       listed === undefined
-        ? `${reason}, or because it may be a forced copy and is not in ${this.names.join}`
+        ? `${reason}, or because it may be a forced or restored copy and is not in ${this.names.join}`
         : `${reason}. ${supersededAdvice}`,
     );
     return [];

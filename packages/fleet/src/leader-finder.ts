@@ -4,7 +4,7 @@ import { RpcError } from '@quorate/client';
 import type { Channel } from '@quorate/client/internal';
 import type { FoundReplica } from '@quorate/formation';
 import { type LogPosition, type PeerMember, PeerSeatRequest, PeerSeatResponse, Status, services } from '@quorate/proto';
-import { areForked, firstEpoch, historyContains, isEarlierEpoch, positionAt, unknownEpoch } from '@quorate/server';
+import { areForked, hasReachedEpoch, historyContains, isEarlierEpoch, positionAt, unknownEpoch } from '@quorate/server';
 import { clusterIdHeader, isSameTarget, type OpenPeerChannel, type PeerTarget, targetsOf } from './peer-target.ts';
 import type { SeatedMember } from './seated-member.ts';
 
@@ -114,7 +114,7 @@ export class LeaderFinder {
     // Raft has already compared the history of a member's own leader.
     const last = leader === ownLeader ? undefined : this.#committed;
     const isFork = history !== undefined && last !== undefined && historyContains(history, last) === 'no';
-    return !isFork && epoch <= Math.max(request.epoch, firstEpoch);
+    return !isFork && hasReachedEpoch(request.epoch, epoch);
   }
 
   /** Whether `join` has led to the cluster that responded. Member IDs do not suffice, because a copy has the same. */

@@ -9,6 +9,7 @@ import {
   areForked,
   computeMemberId,
   firstEpoch,
+  hasReachedEpoch,
   isEarlierEpoch,
   memberDefaults,
   type PeerIdentity,
@@ -104,7 +105,7 @@ export function currentMembers<Found extends Lineage & { readonly isListed: bool
     );
     // A member that is still catching up does not list itself, and does not know its epoch.
     const listsAll = [member, ...serving].every(({ memberId }) => member.members.some(({ id }) => id === memberId));
-    return listsAll && theirs <= Math.max(epoch, firstEpoch);
+    return listsAll && hasReachedEpoch(epoch, theirs);
   });
 }
 

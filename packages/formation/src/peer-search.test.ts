@@ -1,6 +1,6 @@
 import { BootstrapPeer, BootstrapState, PeerMember } from '@quorate/proto';
 import type { DiscoveryResponse, RemoteInfo } from '@quorate/server';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { PeerSearch } from './peer-search.ts';
 
 const own = BootstrapPeer.create({ name: 'm1', peerUrls: ['http://m1:2380'], incarnation: 1n });
@@ -19,16 +19,22 @@ test("does not report a member's own addresses as unreachable when it is slow to
 });
 
 const members = [PeerMember.create({ id: 2n })];
-test.each([
-  ['a voter of its epoch', true, { epoch: 1, members }],
-  ['a voter of 0.11.0', true, { epoch: 0, members }],
-  ['a forced copy', false, { epoch: 50, members }],
-  ['a pending forced copy', false, { epoch: 0, members: [] }],
-])('whether a listed spare leads to %s: %s', async (_name, isListed, info: Partial<RemoteInfo>) => {
-  const url = 'http://m2:2380';
-  const state = BootstrapState.create({ own, clusterId: 7n, epoch: 1, knownUrls: [url] });
-  const probe = async (polled: string): Promise<DiscoveryResponse> =>
-    polled === url ? { at: 'running', info: info as RemoteInfo } : { at: 'forming', state };
-  const search = new PeerSearch({ own, peers: { probe }, findPeers: async () => own.peerUrls });
-  expect((await search.look([])).running).toMatchObject([{ url, isListed }]);
+describe.each([
+  ['a listed spare', 1],
+  ['a listed spare of 0.12.0', 0],
+  ['a listed spare of a recovered fleet', 40],
+])('%s', (_spare, epoch) => {
+  test.each([
+    ['a voter of its epoch', true, { epoch: epoch || 1, members }],
+    ['a voter of 0.11.0', true, { epoch: 0, members }],
+    ['a forced copy', false, { epoch: 50, members }],
+    ['a pending forced copy', false, { epoch: 0, members: [] }],
+  ])('leads to %s: %s', async (_name, isListed, info: Partial<RemoteInfo>) => {
+    const url = 'http://m2:2380';
+    const state = BootstrapState.create({ own, clusterId: 7n, epoch, knownUrls: [url] });
+    const probe = async (polled: string): Promise<DiscoveryResponse> =>
+      polled === url ? { at: 'running', info: info as RemoteInfo } : { at: 'forming', state };
+    const search = new PeerSearch({ own, peers: { probe }, findPeers: async () => own.peerUrls });
+    expect((await search.look([])).running).toMatchObject([{ url, isListed }]);
+  });
 });

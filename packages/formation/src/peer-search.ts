@@ -8,7 +8,7 @@ import type { BootstrapPeer, BootstrapState } from '@quorate/proto';
 import {
   type DiscoveryPeers,
   type DiscoveryResponse,
-  isEarlierEpoch,
+  hasReachedEpoch,
   type RemoteInfo,
   type Runtime,
   unknownEpoch,
@@ -168,7 +168,7 @@ function votersFollowedBy(
     const voter = responses.get(url);
     // A pending recovery hides its epoch along with its members.
     if (voter?.at !== 'running' || voter.info.members.length === 0) return false;
-    return !isEarlierEpoch(spare.state.epoch, voter.info.epoch ?? unknownEpoch);
+    return hasReachedEpoch(spare.state.epoch, voter.info.epoch ?? unknownEpoch);
   });
 }
 

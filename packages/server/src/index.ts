@@ -44,6 +44,7 @@ export {
   epochMarker,
   epochOf,
   firstEpoch,
+  hasReachedEpoch,
   isEarlierEpoch,
   nextEpoch,
   pendingEpochEntry,

@@ -66,6 +66,11 @@ export function isEarlierEpoch(epoch: number, other: number): boolean {
   return epoch !== unknownEpoch && epoch < other;
 }
 
+/** Whether a replica whose epoch is `reached` has reached `epoch`. One that reports no epoch may have seen no recovery. */
+export function hasReachedEpoch(reached: number, epoch: number): boolean {
+  return epoch <= Math.max(reached, firstEpoch);
+}
+
 function highestEpoch(removedIds: readonly MemberId[], markerOf: (epoch: number) => MemberId): number {
   const markers = removedIds.filter((id) => id === markerOf(Number(id >> tagBits)));
   return Math.max(firstEpoch, ...markers.map((id) => Number(id >> tagBits)));

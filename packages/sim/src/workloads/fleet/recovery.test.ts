@@ -1,7 +1,8 @@
 /** Scripted forced recoveries of a fleet. */
 import type { CrashPointName } from '@quorate/base';
 import { StoreReplacedError } from '@quorate/client';
-import { expect, test, vi } from 'vitest';
+import { BootstrapState } from '@quorate/proto';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { simulate } from '../testing/fleet-scenario.ts';
 
 const bump = 1_000_000_000;
@@ -336,3 +337,25 @@ test('a spare whose join lists only itself follows no pending recovery at a reme
     },
     1,
   ));
+
+test.for(['current', 'older'])('a forced copy at an address that %s spares remember supersedes no voter', (version) =>
+  simulate(1, async (s) => {
+    if (version === 'older') {
+      // Spares of 0.12.0 and earlier report no epoch.
+      const { create } = BootstrapState;
+      const spy = vi.spyOn(BootstrapState, 'create').mockImplementation((state) => create({ ...state, epoch: 0 }));
+      onTestFinished(() => spy.mockRestore());
+    }
+    const [original, ...voters] = await s.bootstrap();
+    const replicas = [...voters, s.start(), s.start()];
+    for (const replica of replicas) await s.call(replica, (db) => db.text.get('order'));
+    const join = replicas.map(({ spec }) => spec.address);
+    for (const replica of replicas) vi.spyOn(replica, 'resolve').mockReturnValue(join);
+    await s.choose(original);
+    await s.force(original, undefined, {}, true);
+    await s.put(voters[0], 'paid');
+    vi.spyOn(s.start(original.spec), 'resolve').mockReturnValue([original.spec.address]);
+    await s.sleep(30_000);
+    for (const replica of replicas) expect(await s.call(replica, (db) => db.text.get('order'))).toBe('paid');
+  }),
+);
