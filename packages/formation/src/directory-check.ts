@@ -28,6 +28,7 @@ import {
   type Winner,
 } from './directory-rules.ts';
 import { readDiscoveryFile } from './discovery-file.ts';
+import { withoutOwnRemoval } from './force-new-cluster.ts';
 import { isSoleVoter, isStandalone, type Lineage } from './lineage.ts';
 import { PeerSearch, searchTimeoutMs } from './peer-search.ts';
 import { readSeatFile } from './seat-file.ts';
@@ -40,6 +41,8 @@ export interface CheckedMember {
   readonly consensus: Pick<Consensus, 'rawNode'>;
   readonly live: LiveState;
 }
+
+type StoredLineage = Lineage & { readonly members: PeerMember[]; readonly epoch: number };
 
 /** The data yields to a serving cluster. Its replica must record that before it fails. */
 export class YieldedError extends StartError {
@@ -70,7 +73,7 @@ export async function checkMemberDirectory(
   runtime: Runtime,
 ): Promise<void> {
   const { identity, appliedIndex } = stored;
-  const own = latestLineage(stored);
+  const own = config.forceNewCluster ? survivorLineage(stored) : latestLineage(stored);
   const seat = await readSeatFile(runtime.disk, identity);
   const isRecoveryPending = isSoleVoter(own) && pendingEpochEntry(stored.entries) !== undefined;
   const directory = {
@@ -127,10 +130,14 @@ function enforce(directory: Directory, config: MemberConfig, neighbors: Neighbor
   }
 }
 
+/** Returns the lineage that a forced recovery starts from. */
+export function survivorLineage(stored: StoredMember): StoredLineage {
+  const { entries, identity, appliedIndex } = stored;
+  return latestLineage({ ...stored, entries: withoutOwnRemoval(entries, identity.memberId, appliedIndex) });
+}
+
 /** Replays the membership changes in the log, which a crash may have kept from the store. */
-export function latestLineage(
-  stored: StoredMember,
-): Lineage & { readonly members: PeerMember[]; readonly epoch: number } {
+function latestLineage(stored: StoredMember): StoredLineage {
   const { identity, appliedIndex, logStart, entries } = stored;
   const members = new Map(stored.members.map((member) => [member.id, PeerMember.create(member)]));
   const removedIds = [...stored.removedIds];

@@ -1,5 +1,12 @@
 import { BootstrapPeer, BootstrapState, Member, PeerMember } from '@quorate/proto';
-import { kvdSettingNames, memberDefaults, predecessorMarker, servedMarker } from '@quorate/server';
+import {
+  computeClusterId,
+  computeMemberId,
+  kvdSettingNames,
+  memberDefaults,
+  predecessorMarker,
+  servedMarker,
+} from '@quorate/server';
 import { describe, expect, test } from 'vitest';
 import {
   decideStart,
@@ -261,12 +268,14 @@ describe('a directory whose cluster has gone on without it', () => {
   });
 });
 
+const forced = settings([1n], { forceNewCluster: true });
+const bootstrappedId = computeClusterId([computeMemberId([urlOf(1n)], forced.initialClusterToken)]);
 test.each([
   ['a voter', {}, 'start'],
   ['a member that is not in its own list', { members: voter.members.slice(1) }, 'reject'],
   ['a member that has yet to install its snapshot', { members: voter.members.slice(1), hasGap: true }, 'start'],
-  ['the last voter, whose removal will be rejected', { members: [] }, 'start'],
+  ['a new member that has received no entry', { members: [] }, 'reject'],
+  ['an interrupted bootstrap', { members: [], clusterId: bootstrappedId }, 'start'],
 ])('decides whether to force a new cluster on %s', (_name, changes, expected) => {
-  const forced = settings([1n], { forceNewCluster: true });
   expect(decideStart({ ...directoryOf(voter), ...changes }, forced, noNeighbors, kvdSettingNames).at).toBe(expected);
 });

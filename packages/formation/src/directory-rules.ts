@@ -181,8 +181,9 @@ function checkRecordedFault(
 function checkSurvivor(own: MemberDirectory, settings: StartSettings): StartDecision | undefined {
   const { memberId, members, hasGap = false } = own;
   if (!settings.forceNewCluster || hasGap || members.some(({ id }) => id === memberId)) return undefined;
-  // The removal of the last voter is rejected when it is applied.
-  if (members.every(({ isLearner }) => isLearner)) return undefined;
+  // An interrupted bootstrap writes its members later in the startup.
+  if (members.length === 0 && settings.initialClusterState !== 'existing' && isCreatedWith(own, settings))
+    return undefined;
   return reject(
     `cannot force a new cluster: member ${formatId(memberId)} was removed, or had not finished joining. No data was changed. ` +
       'Use another survivor, or restore this store: see "Quorum is lost" in docs/troubleshooting.md',

@@ -1,12 +1,12 @@
 /**
  * Implements `--force-new-cluster`: turns a member whose peers are permanently lost into a
  * single-member cluster. The entire log is treated as committed, because its tail may contain
- * acknowledged entries that no peer can confirm. Ordinary configuration changes are appended to
- * make this member a voter and remove all others, whose IDs can never be reused. The last two
- * start a new epoch, by which the members that return can tell that they were superseded. In a
- * fleet, the revision is then bumped (docs/internals/recovery.md).
+ * acknowledged entries that no peer can confirm. Only the member's own removal is discarded. Ordinary
+ * configuration changes are appended to make this member a voter and remove all others, whose IDs can
+ * never be reused. The last two start a new epoch, by which the members that return can tell that they
+ * were superseded. In a fleet, the revision is then bumped (docs/internals/recovery.md).
  */
-import { encodeRunStart, randomRunId } from '@quorate/apply';
+import { encodeRunStart, membershipChangeOf, randomRunId } from '@quorate/apply';
 import { formatId, type Logger, type MemberId, type Random } from '@quorate/base';
 import { ConfChange, ConfChangeType, type Entry, EntryType, type HardState, MemberRecord } from '@quorate/proto';
 import {
@@ -40,7 +40,8 @@ const revisionBump = 1_000_000_000;
 export async function forceNewCluster(
   options: ForceNewClusterOptions,
 ): Promise<{ readonly entries: Entry[]; readonly hardState: HardState }> {
-  const { memberId, wal, logger, entries, hardState, appliedIndex, logStart } = options;
+  const { memberId, wal, logger, hardState, appliedIndex, logStart } = options;
+  const entries = withoutOwnRemoval(options.entries, memberId, appliedIndex);
   const lastIndex = entries.at(-1)?.index ?? appliedIndex;
   const changes = changesToBeAlone(options);
   const others = changes.map(({ nodeId }) => nodeId).filter((id) => id !== memberId);
@@ -64,9 +65,21 @@ export async function forceNewCluster(
     })),
   ].map((entry, i): Entry => ({ term, index: lastIndex + 1 + i, ...entry }));
   const newState = { term, vote: memberId, commit: lastIndex + appended.length };
-  wal.append(newState, appended);
+  const log = [...entries, ...appended];
+  // One atomic append replaces the log from its first changed entry.
+  wal.append(newState, log.slice(log.findIndex((entry, i) => entry !== options.entries[i])));
   await wal.sync();
-  return { entries: [...entries, ...appended], hardState: newState };
+  return { entries: log, hardState: newState };
+}
+
+/** Replaces each unapplied removal of `memberId` with a no-op, because a removed ID can never become a voter again. */
+export function withoutOwnRemoval(entries: readonly Entry[], memberId: MemberId, appliedIndex: number): Entry[] {
+  return entries.map((entry) => {
+    const isChange = entry.index > appliedIndex && entry.type === EntryType.ENTRY_CONF_CHANGE;
+    const change = isChange ? membershipChangeOf(entry) : undefined;
+    if (change?.kind !== 'remove' || change.id !== memberId) return entry;
+    return { ...entry, type: EntryType.ENTRY_NORMAL, data: Buffer.alloc(0) };
+  });
 }
 
 /**

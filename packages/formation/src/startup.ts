@@ -17,7 +17,7 @@ import {
   withProcedure,
 } from '@quorate/server';
 import { Automation } from './automation.ts';
-import { checkDirectoryWithoutData, checkMemberDirectory, latestLineage } from './directory-check.ts';
+import { checkDirectoryWithoutData, checkMemberDirectory, survivorLineage } from './directory-check.ts';
 import { discover } from './discover.ts';
 import { readDiscoveryFile, removeDiscoveryFile } from './discovery-file.ts';
 import { forceNewCluster, resumeRecovery } from './force-new-cluster.ts';
@@ -102,7 +102,7 @@ function guardOf(runtime: Runtime): DirectoryGuard {
     forceNewCluster: async (log, stored) => {
       const { identity } = stored;
       const seat = await readSeatFile(disk, identity);
-      const previousEpoch = latestLineage(stored).epoch;
+      const previousEpoch = survivorLineage(stored).epoch;
       const epoch = nextEpoch(Math.max(previousEpoch, seat?.epoch ?? unknownEpoch), clock.wallMs());
       const forced = await forceNewCluster({
         ...log,

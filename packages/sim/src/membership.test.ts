@@ -15,6 +15,7 @@ import { type Member, memberDefaults, storeName } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { SimCluster } from './cluster/sim-cluster.ts';
 import { SimMember } from './cluster/sim-member.ts';
+import { forceAlone } from './workloads/replays.ts';
 
 const config = { ...memberDefaults, strictReconfigCheck: false };
 
@@ -315,3 +316,35 @@ test.each([
   await cluster.runUntil('the removed member to exit', () => !removed.alive, 5_000);
   expect(removed.startError).toContain('permanently removed');
 });
+
+test.each([1, 2, 3])(
+  'a forced recovery discards its own removal, and keeps the later writes (seed %i)',
+  async (seed) => {
+    const cluster = await startedCluster(seed, 3);
+    const lost = cluster.leader()!;
+    const [survivor, other] = cluster.members.filter((member) => member !== lost) as [SimMember, SimMember];
+    other.crash('power');
+    lost.diskDelayMs = 2_000;
+    const { lastIndex } = lost.running!.raftStatus;
+    remove(lost.running!, survivor.running!).catch(() => {});
+    await cluster.runUntil('the removal', () => survivor.running!.raftStatus.lastIndex > lastIndex, 1_000);
+    const ignore = (): void => {};
+    const put = PutRequest.create({ key: Buffer.from('k'), value: Buffer.from('v') });
+    lost.running!.kv.put(put, { ok: ignore, encoded: ignore, pieces: ignore, fail: ignore });
+    await cluster.run(500);
+    lost.crash('power');
+    cluster.network.isForked = true;
+
+    // The second startup has no flag, and rebuilds the store from the rewritten log.
+    forceAlone(survivor);
+    for (const _startup of ['forced', 'rebuilt']) {
+      await cluster.runUntil('a leader', () => survivor.running?.leadership.isLeader === true, 20_000);
+      await cluster.run(1_000);
+      const { members, store } = survivor.running!.state;
+      expect([members.list().map(({ id }) => id), store.currentRevision]).toEqual([[survivor.id], 2]);
+      survivor.crash('power');
+      await survivor.volume.backends.remove(storeName);
+      survivor.start();
+    }
+  },
+);
