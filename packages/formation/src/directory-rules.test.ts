@@ -269,13 +269,15 @@ describe('a directory whose cluster has gone on without it', () => {
 });
 
 const forced = settings([1n], { forceNewCluster: true });
-const bootstrappedId = computeClusterId([computeMemberId([urlOf(1n)], forced.initialClusterToken)]);
+const initialId = computeMemberId([urlOf(1n)], forced.initialClusterToken);
+const empty = { members: [], clusterId: computeClusterId([initialId]) };
 test.each([
   ['a voter', {}, 'start'],
   ['a member that is not in its own list', { members: voter.members.slice(1) }, 'reject'],
   ['a member that has yet to install its snapshot', { members: voter.members.slice(1), hasGap: true }, 'start'],
   ['a new member that has received no entry', { members: [] }, 'reject'],
-  ['an interrupted bootstrap', { members: [], clusterId: bootstrappedId }, 'start'],
+  ['a new member of a cluster that began with the same flags', empty, 'reject'],
+  ['an interrupted bootstrap', { ...empty, memberId: initialId }, 'start'],
 ])('decides whether to force a new cluster on %s', (_name, changes, expected) => {
   expect(decideStart({ ...directoryOf(voter), ...changes }, forced, noNeighbors, kvdSettingNames).at).toBe(expected);
 });

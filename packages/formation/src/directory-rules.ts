@@ -33,6 +33,7 @@ import {
   hasMoved,
   isCreatedWith,
   isFleet,
+  isInitialMember,
   isReconfigured,
   isUnexpectedlyAlone,
   type StartSettings,
@@ -182,8 +183,7 @@ function checkSurvivor(own: MemberDirectory, settings: StartSettings): StartDeci
   const { memberId, members, hasGap = false } = own;
   if (!settings.forceNewCluster || hasGap || members.some(({ id }) => id === memberId)) return undefined;
   // An interrupted bootstrap writes its members later in the startup.
-  if (members.length === 0 && settings.initialClusterState !== 'existing' && isCreatedWith(own, settings))
-    return undefined;
+  if (members.length === 0 && isInitialMember(own, settings)) return undefined;
   return reject(
     `cannot force a new cluster: member ${formatId(memberId)} was removed, or had not finished joining. No data was changed. ` +
       'Use another survivor, or restore this store: see "Quorum is lost" in docs/troubleshooting.md',
