@@ -116,3 +116,18 @@ test('reports a voter that keeps its seat although a spare is known', () => {
   checks.keptSeat(replicas[0]!);
   expect(violations).toEqual(['leave() resolved on a without a handover, although d is a spare']);
 });
+
+test('accepts a retirement after a removal that was applied during a fork', () => {
+  const { context, checks, replicas, violations } = fakeFleet();
+  const records = [1n, 2n].map((id) => ({ id, isLearner: false, peerUrls: [] }));
+  const state = { members: { records: () => records, removedIds: () => [3n] } };
+  const leader = { ...memberWith({}), isServing: true, appliedIndex: 9, leadership: { isLeader: true }, state };
+  Object.assign(replicas[0]!.sim, { running: leader });
+  context.cluster.network.isForked = true;
+  checks.reunited(leader as unknown as Member);
+  context.cluster.network.endFork();
+
+  checks.retiring(replicas[2]!, memberWith({ memberId: 3n }));
+  checks.retiring(replicas[1]!, memberWith({ memberId: 2n }));
+  expect(violations).toEqual(['b discards its data, but is still a member']);
+});

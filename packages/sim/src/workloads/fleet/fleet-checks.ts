@@ -159,8 +159,9 @@ export class FleetChecks {
   }
 
   /** Continues with the history that has prevailed after a fork. Its leader may remember any absence. */
-  reunited({ identity }: Member): void {
+  reunited({ identity, state }: Member): void {
     this.#clusterId = identity.clusterId;
+    for (const id of state.members.removedIds()) this.#removed.add(id);
     for (const { id } of this.members) this.#absences.replaceable.add(id);
   }
 
