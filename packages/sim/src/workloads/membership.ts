@@ -96,6 +96,8 @@ export class Operator extends BaseWorkload {
       if (chance(random, 85)) injector.schedule([{ ...failover, trigger: 'CONF_CHANGE_ADD_NODE' }]);
       // The last change starts after the faults, and shows that no earlier one blocks it.
       for (let isLast = false; !isLast; await scheduler.sleep(random.below(restMs))) {
+        // Removing one leader after another would keep the cluster from ever counting as healed.
+        while (!injector.isInjecting && !this.isHealed) await scheduler.sleep(retryMs);
         isLast = this.isHealed;
         const victim = chance(random, 30) ? (cluster.leader() ?? members[0]!) : pick(random, members);
         const isRemovable = this.isRemovable(victim);
