@@ -229,7 +229,7 @@ test('a forced copy whose join names the fleet gains none of its replicas', asyn
 
   const { logger, logged } = recordingLogger();
   const spare = fleet.start(3, { logger });
-  await logged('may be a forced copy');
+  await logged('may be a forced or restored copy');
   await logged(`r1 (${fleet.urls[1]})`);
   const voters = await startAll(fleet, [0, 1, 2]);
   expect(await Promise.all([...voters, await spare].map((db) => db.text.get('order')))).toEqual(
