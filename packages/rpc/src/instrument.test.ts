@@ -370,3 +370,15 @@ test('discards the status of a handler whose stream a keeper has failed, without
   expect(await drainStream(call)).toEqual({ messages: 0, code: status.UNAVAILABLE });
   expect(served!.logger.lines).toEqual([]);
 });
+
+test('sends only the first of two failures of a stream, without logging an error', async () => {
+  const handlers = serviceHandlers(services.lease, {
+    leaseKeepAlive: (_requests, _call, stream) => {
+      stream.fail(new KvError('stopped'));
+      stream.fail(new KvError('permissionDenied'));
+    },
+  });
+  const call = (await open(handlers, {})).makeBidiStreamRequest(keepAlivePath, same, same);
+  expect(await drainStream(call)).toEqual({ messages: 0, code: status.UNAVAILABLE });
+  expect(served!.logger.lines).toEqual([]);
+});

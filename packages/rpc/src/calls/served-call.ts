@@ -31,6 +31,7 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
   protected readonly reserved: CallMemory | undefined;
   private state: 'receiving' | 'running' | 'sending' | 'closed' = 'receiving';
   private deadline: Timer | undefined = undefined;
+  private hasFailed = false;
 
   /** `sendsPieces` tells whether the transport sends a response in pieces without joining them. */
   constructor(
@@ -145,6 +146,9 @@ export abstract class ServedCall implements ServerCall, GroupedCall {
   /** Fails the call on behalf of its handler. */
   fail(error: unknown): void {
     const status = toStatus(error, this.path, this.group.logger);
+    // A stream can fail for several reasons, such as a shutdown and a pending request.
+    if (this.hasFailed) return;
+    this.hasFailed = true;
     if (this.respond()) this.sendError(status, error);
   }
 
