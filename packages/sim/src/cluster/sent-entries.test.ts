@@ -32,6 +32,15 @@ test('allows one resend for a whole run of rejections', () => {
   expect(sent.bytes.get(2n)).toEqual({ lacked: size, justified: size, repeated: 2 * size });
 });
 
+test('allows one resend after a snapshot', () => {
+  const sent = new SentEntries();
+  sent.sent(append([6]));
+  sent.sent(Message.create({ type: MessageType.MSG_SNAP, from: 1n, to: 2n, term: 1 }));
+  sent.sent(append([6]));
+  sent.sent(append([6]));
+  expect(sent.bytes.get(2n)).toEqual({ lacked: size, justified: size, repeated: size });
+});
+
 test.each([
   { index: 5, term: 1, repeated: 0 },
   { index: 6, term: 1, repeated: size },

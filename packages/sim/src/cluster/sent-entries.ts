@@ -1,7 +1,8 @@
 /**
  * Detects redundant replication by comparing the entry bytes sent to a member with those that it
  * was missing. Resending an entry is justified once after each disruption: a lost, duplicated or
- * reordered message between the two members, a crash, a new leader or term, or a reported gap.
+ * reordered message between the two members, a crash, a new leader or term, a reported gap, or a
+ * snapshot, which the leader sends because the member has rejected its probes.
  */
 import { formatId, type MemberId } from '@quorate/base';
 import { type Message, MessageType } from '@quorate/proto';
@@ -42,6 +43,7 @@ export class SentEntries {
   readonly #receivers = new Map<MemberId, Receiver>();
 
   sent({ type, from, to, term, entries }: Message): void {
+    if (type === MessageType.MSG_SNAP) this.disturbed(to);
     if (type !== MessageType.MSG_APP) return;
     const { sendings, bytes, disturbances } = this.#receiver(to);
     for (const entry of entries) {

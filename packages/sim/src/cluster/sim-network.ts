@@ -269,6 +269,7 @@ export class SimNetwork {
     }
     this.trace.add(`${this.nameOf(from)} sends a snapshot to ${this.nameOf(message.to)}`);
     this.#announce(message);
+    this.sentEntries.sent(message);
     const breaks = this.snapshotsToBreak > 0;
     if (breaks) this.snapshotsToBreak--;
     return { target, breaks };
