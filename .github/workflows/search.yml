@@ -28,7 +28,7 @@ jobs:
         timeout-minutes: 170
         # An explicit shell also sets pipefail.
         shell: bash
-        # Each round is a new process with a random first seed, so an infinite loop ends only its own round.
+        # Each round is a new process with a random first seed, so a crash or an infinite loop ends only its own round.
         run: |
           status=0
           for round in $(seq 8); do

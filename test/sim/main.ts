@@ -10,6 +10,7 @@ import { bundle } from './bundle.ts';
 import { changedLines } from './changed-lines.ts';
 import { probePlugin } from './code-coverage.ts';
 import { changedPoints, coverageTable, packagePoints, type SourcePoint, unreachedLines } from './coverage-reports.ts';
+import { startCrashReporter } from './crash-reporter.ts';
 import { startHangWatchdog } from './hang-watchdog.ts';
 import { takeHits } from './hits.ts';
 import { Reach } from './reach.ts';
@@ -77,7 +78,7 @@ const totals = new Map([
 ]);
 // Faults cause thousands of errors, and only the replay of one seed prints a stack.
 if (single === undefined) Error.stackTraceLimit = 0;
-const announce = startHangWatchdog(hangSeconds);
+const monitors = [startHangWatchdog(hangSeconds), startCrashReporter()];
 console.log(`first seed: ${first}`);
 for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infinity); seed++) {
   const next = runner.shares.next(changed && reach.exploringWeightsFor(changed, runner.targets));
@@ -87,6 +88,7 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
   add('clusters', 1);
   announce(label);
   const result = await runner.run(seed, target);
+  announce(undefined);
   reach.add(next, takeHits());
   if (!(result instanceof Error)) {
     for (const [name, value] of result.tallies) add(name, value);
@@ -97,7 +99,6 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
   process.exitCode = 1;
   console.log(`seed ${label} failed: ${result.violation.split('\n')[0]}`);
   if (flags['keep-going'] === true) continue;
-  announce(undefined);
   const smallest = flags['no-shrink'] === true || only !== undefined ? result : await sim.shrinkSeed(result);
   console.log(`\n${smallest.message}\n`);
   if (single !== undefined) console.log(smallest.cause);
@@ -164,6 +165,10 @@ async function loadWithProbes(points: readonly SourcePoint[]): Promise<SimModule
   const plugin = probePlugin(root, [...new Set(points.map(({ file }) => file))]);
   const { directory } = await bundle(root, ['packages/sim/src/index.ts'], plugin);
   return import(pathToFileURL(join(directory, 'index.mjs')).href);
+}
+
+function announce(seed: string | undefined): void {
+  for (const monitor of monitors) monitor(seed);
 }
 
 function printCoverage(points: readonly SourcePoint[]): void {
