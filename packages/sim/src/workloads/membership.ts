@@ -81,7 +81,8 @@ export class Operator extends BaseWorkload {
     if (cluster.members.length === 1 && chance(random, 50)) forceAlone(cluster.members[0]!);
     await plan();
     // These never get a leader, so under a tiny budget their backlog would take minutes to time out.
-    for (const member of this.#removed) if (this.#isLost(member)) member.crash('power');
+    const hasTinyBudget = cluster.onBudget !== undefined;
+    for (const member of this.#removed) if (hasTinyBudget && this.#isLost(member)) member.crash('power');
     this.#current = undefined;
   }
 

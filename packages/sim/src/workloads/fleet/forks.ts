@@ -10,7 +10,7 @@ import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
 import { Volume } from '../../cluster/volume.ts';
 import type { EmbeddedHandle } from '../topology/hosted-app.ts';
 import type { Fleet } from './fleet.ts';
-import { appliedOn, recordsOf, storedOn } from './history-checks.ts';
+import { appliedOn, listsOwnMember, recordsOf, storedOn } from './history-checks.ts';
 import type { Replica } from './replica.ts';
 import { unsettled } from './settled.ts';
 
@@ -96,7 +96,8 @@ export async function recoverFromBest(fleet: Fleet): Promise<boolean> {
     fleet.create(survivor.spec);
   } catch (error) {
     // The volume may be a snapshot of a member that was joining or leaving.
-    if (!String(error).includes('cannot force a new cluster')) throw error;
+    if (!String(error).includes('cannot force a new cluster') || (await listsOwnMember(survivor.spec.volume)))
+      throw error;
     site.keepOnly(() => false);
     fleet.create({ ...survivor.spec, volume: new Volume() });
   }

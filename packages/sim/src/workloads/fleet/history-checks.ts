@@ -6,10 +6,11 @@
  * - Only the operator destroys the last copy of a write that its holder knew to be committed.
  * - After a restore, an intact replica stops only if some leader lacked a committed entry.
  */
+import { MembershipStore } from '@quorate/apply';
 import { buckets, type MemoryBackendFactory } from '@quorate/backend';
 import { type MemberId, silentLogger } from '@quorate/base';
 import { KeyValue, MessageType } from '@quorate/proto';
-import { type Member, storeName } from '@quorate/server';
+import { type Member, storeName, walDirectory } from '@quorate/server';
 import { verifyWal } from '@quorate/wal';
 import { getOrInsert } from '../../cluster/maps.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
@@ -120,6 +121,14 @@ export function recordsOf({ state }: Member): KeyValue[] {
 /** Returns the writes that the live store of a volume has durably applied. */
 export async function appliedOn({ backends }: Volume): Promise<Set<string>> {
   return new Set(await keysInStore(backends.durableCopy(), storeName));
+}
+
+/** Returns whether the store on a volume lists its own member. */
+export async function listsOwnMember(volume: Volume): Promise<boolean> {
+  const { disk, backends } = await volume.clone();
+  const { metadata } = await verifyWal({ disk, directory: walDirectory, logger: silentLogger });
+  const members = MembershipStore.open(await backends.open(storeName)).records();
+  return members.some(({ id }) => id === metadata.memberId);
 }
 
 /** Returns the writes in any store or log on a volume. */
