@@ -12,8 +12,8 @@ export class Absences {
   readonly replaceable: Set<MemberId> = new Set();
   readonly #cluster: SimCluster;
   readonly #graceMs: number;
-  /** For how long in total and how often each member has been absent, and when it last was. */
-  readonly #outages = new Map<MemberId, { readonly totalMs: number; readonly count: number; readonly atMs: number }>();
+  /** For how long in total and how often each member has been absent for each observer, and when it last was. */
+  readonly #outages = new Map<string, { readonly totalMs: number; readonly count: number; readonly atMs: number }>();
   /** The highest index that each member has acknowledged, and when it last had no reason to acknowledge more. */
   readonly #acknowledged = new Map<MemberId, { readonly index: number; readonly atMs: number }>();
 
@@ -26,13 +26,18 @@ export class Absences {
     });
   }
 
-  /** Records that a member has been absent for the last `forMs`. */
-  add(id: MemberId, forMs: number): void {
+  /**
+   * Records that `observers` could not reach a member for the last `forMs`. Each counts separately
+   * too, because one long partition from a follower can overlap several outages that the leader sees.
+   */
+  add(id: MemberId, forMs: number, observers: readonly { readonly name: string }[]): void {
     const { nowMs } = this.#cluster.scheduler;
-    const last = this.#outages.get(id) ?? { totalMs: 0, count: 0, atMs: Number.NEGATIVE_INFINITY };
-    const [totalMs, count] = [last.totalMs + forMs, last.count + Number(nowMs - last.atMs > forMs)];
-    this.#outages.set(id, { totalMs, count, atMs: nowMs });
-    if (totalMs >= margin * this.#graceMs || count >= 3) this.replaceable.add(id);
+    for (const key of [`${id}`, ...observers.map(({ name }) => `${id} ${name}`)]) {
+      const last = this.#outages.get(key) ?? { totalMs: 0, count: 0, atMs: Number.NEGATIVE_INFINITY };
+      const [totalMs, count] = [last.totalMs + forMs, last.count + Number(nowMs - last.atMs > forMs)];
+      this.#outages.set(key, { totalMs, count, atMs: nowMs });
+      if (totalMs >= margin * this.#graceMs || count >= 3) this.replaceable.add(id);
+    }
   }
 
   /** Whether a member has failed to acknowledge `neededIndex` for about the request timeout. Call it at every poll. */

@@ -129,8 +129,9 @@ export class FleetChecks {
     for (const { id, peerUrls } of this.members) {
       const own = running.find(({ sim }) => sim.id === id && peerUrls.includes(sim.url))?.sim;
       const isStalled = this.#absences.isStalled(id, own?.running?.leadership.isLeader ? 0 : this.#latest.index);
-      if (isStalled || own === undefined || running.some(({ sim }) => network.isPartitioned(sim.url, own.url)))
-        this.#absences.add(id, sinceMs);
+      const isDown = isStalled || own === undefined;
+      const observers = running.filter(({ sim }) => isDown || network.isPartitioned(sim.url, own.url));
+      if (isDown || observers.length > 0) this.#absences.add(id, sinceMs, observers);
       if (this.#volumeOf(id)?.defect !== undefined) this.#absences.replaceable.add(id);
     }
     if (this.#replicas[0]?.spec.zone === undefined) return;
@@ -175,7 +176,7 @@ export class FleetChecks {
     const isCopy = home.volume !== volume && (this.members.length === 0 || this.isMember(memberId));
     const isFirst = !isCopy && home.incarnation === incarnation;
     this.#expect(isFirst, `${name} runs member ${formatId(memberId)} on a second data directory`);
-    this.#absences.add(memberId, restartMs);
+    this.#absences.add(memberId, restartMs, this.#replicas);
     this.#context.injector.recovering([sim]);
   }
 
