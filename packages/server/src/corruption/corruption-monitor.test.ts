@@ -58,7 +58,7 @@ function world(responses: Responses, more: { readonly leads?: boolean; readonly 
       },
     },
   } as unknown as CorruptionMonitorOptions;
-  return { monitor: new CorruptionMonitor(options), clock, alarms, asked, kept };
+  return { monitor: new CorruptionMonitor(options), options, clock, alarms, asked, kept };
 }
 
 const said = (hash: number, more: Partial<PeerHashResponse> = {}): PeerHashResponse =>
@@ -103,6 +103,23 @@ test.each([
     );
     expect(hasFailed || alarms.length > 0, check).toBe(isCompared);
   }
+});
+
+test.each([
+  { leaderIndex: 10, expected: [] },
+  { leaderIndex: 11, expected: ['3 CORRUPT'] },
+])('judges a member that is ahead by the history of the confirmed leader: %j', async ({ leaderIndex, expected }) => {
+  const { runs } = historyOfRun(22);
+  const ahead = said(7, { revision: 51, history: { runs, lastIndex: 10, commitIndex: 10 } });
+  const { monitor, options, alarms } = world({ 2: alike, 3: ahead });
+  const first = { index: leaderIndex, term: 3, runId: 33 };
+  options.reads.confirm = (done) => {
+    const appliedHistory = { runs: [...runs, first], lastIndex: leaderIndex, commitIndex: leaderIndex };
+    Object.assign(options.live, { appliedHistory });
+    done(undefined);
+  };
+  await monitor.checkNow();
+  expect(alarms).toEqual(expected);
 });
 
 test('raises no alarm unless leadership is confirmed', async () => {

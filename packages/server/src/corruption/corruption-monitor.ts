@@ -9,7 +9,14 @@
 import { areForked } from '@quorate/apply';
 import { formatId, type MemberId, type Timer } from '@quorate/base';
 import type { HashResult } from '@quorate/mvcc';
-import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
+import {
+  AlarmRequest,
+  AlarmRequestAlarmAction,
+  AlarmType,
+  InternalRaftRequest,
+  KvError,
+  type LogHistory,
+} from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
 import type { Leadership } from '../consensus/leadership.ts';
@@ -31,6 +38,10 @@ export interface CorruptionMonitorOptions {
   readonly reads: ReadIndex;
   readonly live: LiveState;
   readonly features: FeatureGate;
+}
+
+interface FetchedHash extends PeerHash {
+  readonly history?: LogHistory | undefined;
 }
 
 export class CorruptionMonitor {
@@ -67,7 +78,7 @@ export class CorruptionMonitor {
       { revision: own.hashRevision, ofCompaction: false },
       this.#options.config.electionMs * 2,
     );
-    const wrong = differing(own, peers);
+    const wrong = differing(own, this.#withoutForks(peers));
     const answers = peers.filter(({ found }) => found !== undefined).length;
     logger.info('compared the KV hash with other members', { revision: own.hashRevision, answers, of: peers.length });
     if (wrong.length === 0) return;
@@ -86,7 +97,8 @@ export class CorruptionMonitor {
     const peers = await this.#fetchHashes({ revision: before.hashRevision, ofCompaction: false }, hashTimeoutMs);
     await this.#confirmLead();
     const after = await this.#options.live.state.store.hashKv(0);
-    const wrong = findCorruptMember({ member: memberId, before, after }, peers);
+    // Until a new leader has applied its first entry, a member on a fork may only seem to be ahead.
+    const wrong = findCorruptMember({ member: memberId, before, after }, this.#withoutForks(peers));
     if (wrong !== undefined) await this.#alarm(wrong, before);
   }
 
@@ -96,7 +108,7 @@ export class CorruptionMonitor {
     for (const revision of hashes?.revisions() ?? []) {
       const hash = hashes?.get(revision);
       if (hash === undefined || revision <= this.#agreedRevision) continue;
-      const peers = await this.#fetchHashes({ revision, ofCompaction: true }, hashTimeoutMs);
+      const peers = this.#withoutForks(await this.#fetchHashes({ revision, ofCompaction: true }, hashTimeoutMs));
       const { agreed, wrong } = compareCompactionHashes({ member: this.#options.memberId, hash }, peers);
       for (const member of wrong) await this.#alarm(member, hash);
       if (agreed) this.#agreedRevision = revision;
@@ -123,21 +135,19 @@ export class CorruptionMonitor {
     this.#timers.set(name, timer);
   }
 
-  #fetchHashes(request: HashQuery, timeoutMs: number): Promise<PeerHash[]> {
+  #fetchHashes(request: HashQuery, timeoutMs: number): Promise<FetchedHash[]> {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
     const others = state.members.list().filter((member) => member.id !== memberId);
     return Promise.all(others.map(({ id }) => this.#fetchHash(id, request, timeoutMs)));
   }
 
-  async #fetchHash(member: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHash> {
+  async #fetchHash(member: MemberId, request: HashQuery, timeoutMs: number): Promise<FetchedHash> {
     const { peers, logger } = this.#options.runtime;
     try {
       const { error, history, ...found } = await peers.fetchHash(member, request, timeoutMs);
       if (error !== '') throw new Error(error);
-      // Neither store is corrupt, and the member whose history the leader lacks stops automatically.
-      if (areForked(this.#options.live.appliedHistory, history)) throw new Error('its log has another history');
-      return { member, found };
+      return { member, found, history };
     } catch (error) {
       logger.warn('failed to fetch the hash of a member', {
         member: formatId(member),
@@ -146,6 +156,16 @@ export class CorruptionMonitor {
       });
       return { member, found: undefined };
     }
+  }
+
+  /** Ignores members on a fork. Neither store is corrupt, and the one whose history the leader lacks stops. */
+  #withoutForks(peers: readonly FetchedHash[]): PeerHash[] {
+    const { live, runtime } = this.#options;
+    return peers.map(({ member, found, history }) => {
+      if (!areForked(live.appliedHistory, history)) return { member, found };
+      runtime.logger.warn('ignored the hash of a member whose log has another history', { member: formatId(member) });
+      return { member, found: undefined };
+    });
   }
 
   /**
