@@ -14,7 +14,7 @@ test.each([
   ['an uncaught exception', "process.nextTick(() => { throw new Error('in a listener'); });"],
   ['a signal that it cannot handle', "process.kill(process.pid, 'SIGKILL');"],
 ])('names the current seed when the process dies of %s', (_cause, ending) => {
-  expect(run(ending)).toEqual({ isSuccess: false, stdout: 'seed 7 failed: the process exited during this seed\n' });
+  expect(run(ending)).toEqual({ isSuccess: false, stdout: 'seed 7 failed: the process crashed or was killed\n' });
 });
 
 test('lets the process exit silently after its last seed', () => {

@@ -20,7 +20,7 @@ export function startCrashReporter(): (seed: string | undefined) => void {
 async function report(): Promise<void> {
   let seed = '';
   for await (const line of createInterface(process.stdin)) seed = line;
-  if (seed !== '') console.log(`seed ${seed} failed: the process exited during this seed`);
+  if (seed !== '') console.log(`seed ${seed} failed: the process crashed or was killed`);
 }
 
 if (process.argv[1] === path) await report();

@@ -1,8 +1,7 @@
 /**
  * Detects redundant replication by comparing the entry bytes sent to a member with those that it
  * was missing. Resending an entry is justified once after each disruption: a lost, duplicated or
- * reordered message between the two members, a crash, a new leader or term, a reported gap, or a
- * snapshot, which the leader sends because the member has rejected its probes.
+ * reordered message between the two members, a crash, a new leader or term, a reported gap, or a snapshot.
  */
 import { formatId, type MemberId } from '@quorate/base';
 import { type Message, MessageType } from '@quorate/proto';
