@@ -24,14 +24,7 @@ import type { Bucket } from './buckets.ts';
 import { type Copies, Defragmenter } from './defragmenter.ts';
 import type { Engine } from './engine.ts';
 import { type RowCursor, takeRows, visitRows } from './row-cursor.ts';
-import {
-  checkViewLimit,
-  commitBytesMax,
-  endangersDisk,
-  ViewCanceledError,
-  type ViewCost,
-  type ViewUser,
-} from './view-limit.ts';
+import { checkViewLimit, endangersDisk, ViewCanceledError, type ViewUser } from './view-limit.ts';
 import { type ChangeSet, WriteBuffer } from './write-buffer.ts';
 
 /**
@@ -76,8 +69,6 @@ export class BufferedBackend implements Backend {
   #engine: Engine;
   readonly #buffer = new WriteBuffer();
   readonly #views = new Set<OwnedView>();
-  /** How much each engine's file has grown under views that were canceled. */
-  readonly #canceledBytes = new WeakMap<Engine, number>();
   /** Rows that are pinned for other threads. */
   readonly #pins = new Set<Pin>();
   readonly #defragmenter: Defragmenter;
@@ -225,7 +216,7 @@ export class BufferedBackend implements Backend {
     this.#assertOpen();
     checkViewLimit(this.#views.size, user);
     const engine = this.#engine;
-    const view = new OwnedView(engine.openView(), engine, this.#canceledBytes.get(engine) ?? 0, (closed) => {
+    const view = new OwnedView(engine.openView(), engine, (closed) => {
       this.#views.delete(closed);
       this.#closeUnread();
     });
@@ -301,31 +292,25 @@ export class BufferedBackend implements Backend {
     this.#running = false;
     this.#buffer.settle();
     this.#defragmenter.committed(changes);
-    if (this.#views.size > 0) void this.#limitViews(changes);
+    if (this.#views.size > 0) void this.#limitViews();
     commit.done.resolve();
     this.#startNext();
   }
 
-  /** Charges a commit to the open views, and cancels those that endanger the disk. */
-  async #limitViews({ putBytes, count }: ChangeSet): Promise<void> {
+  /** Cancels the views that endanger the disk. */
+  async #limitViews(): Promise<void> {
     const { freeBytes: measure } = this.#options;
     if (measure === undefined) return;
     const engine = this.#engine;
     // The file of a replaced engine no longer grows.
-    const views = [...this.#views].filter((view) => view.engine === engine);
-    for (const view of views) {
-      view.writtenBytes += putBytes;
-      view.allocatedBytesMax += commitBytesMax(putBytes, count);
-    }
+    const views = [...this.#views].filter(
+      (view) => view.engine === engine && engine.sizeBytes() > view.openedAtSizeBytes,
+    );
+    if (views.length === 0) return;
     // A file system that cannot report its free space must not fail backups.
     const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
-    const unusedBytes = engine.sizeBytes() - engine.sizeInUseBytes();
-    for (const view of views) {
-      if (!this.#views.has(view) || !endangersDisk(view, unusedBytes, freeBytes)) continue;
-      const canceledBytes = view.inheritedBytes + view.grownBytes;
-      this.#canceledBytes.set(engine, Math.max(canceledBytes, this.#canceledBytes.get(engine) ?? 0));
-      view.cancel();
-    }
+    if (!endangersDisk(engine.sizeBytes() - engine.sizeInUseBytes(), freeBytes)) return;
+    for (const view of views) if (this.#views.has(view)) view.cancel();
   }
 
   #fail(commit: PendingCommit, error: unknown): void {
@@ -440,26 +425,18 @@ class Pin implements PinnedRows {
 }
 
 /** A view that is closed automatically when its backend closes. */
-class OwnedView implements BackendView, ViewCost {
+class OwnedView implements BackendView {
   readonly engine: Engine;
-  readonly inheritedBytes: number;
-  writtenBytes = 0;
-  allocatedBytesMax = 0;
-  readonly #openedAtSizeBytes: number;
+  readonly openedAtSizeBytes: number;
   #isCanceled = false;
   readonly #onClose: (view: OwnedView) => void;
   #view: BackendView | undefined;
 
-  constructor(view: BackendView, engine: Engine, inheritedBytes: number, onClose: (view: OwnedView) => void) {
+  constructor(view: BackendView, engine: Engine, onClose: (view: OwnedView) => void) {
     this.#view = view;
     this.engine = engine;
-    this.inheritedBytes = inheritedBytes;
-    this.#openedAtSizeBytes = engine.sizeBytes();
+    this.openedAtSizeBytes = engine.sizeBytes();
     this.#onClose = onClose;
-  }
-
-  get grownBytes(): number {
-    return Math.max(this.engine.sizeBytes() - this.#openedAtSizeBytes, 0);
   }
 
   range(bucket: Bucket, range: RowRange): Row[] {

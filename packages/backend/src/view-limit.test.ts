@@ -2,8 +2,6 @@ import { statSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { scaled, testSeed } from '@quorate/base/testing';
-import fc from 'fast-check';
 import { expect, onTestFinished, test } from 'vitest';
 import type { Backend, BackendView } from './backend.ts';
 import { buckets } from './buckets.ts';
@@ -13,26 +11,14 @@ import { endangersDisk, ViewCanceledError } from './view-limit.ts';
 const mebibyte = 1024 ** 2;
 
 test.each([
-  { written: 900, grown: 900, unused: 900, free: 1_000, endangers: false },
-  { written: 10, grown: 1_000, unused: 1_000, free: 900, endangers: true },
-  { written: 10, grown: 1, unused: 1_000, free: 900, endangers: false },
-  { written: 10, grown: 1, unused: 1_000, free: 25, endangers: false },
-  { written: 10, grown: 1, inherited: 999, unused: 1_000, free: 200, endangers: true },
-  { written: 10, grown: 1, inherited: 999, allocated: 20, unused: 1_000, free: 200, endangers: false },
-  { written: 10, grown: 0, inherited: 999, unused: 1_000, free: 200, endangers: false },
-  { written: 50_000, grown: 50_000, unused: 50_000, free: 4_000, endangers: false },
-  { written: 10, grown: 0, unused: 2_000, free: 100, endangers: false },
-  { written: 1_100, grown: 0, unused: 2_000, free: 100, endangers: true },
-  { written: 1_000, grown: 1_000, unused: 1, free: 100, endangers: false },
-])('judges a view by the MiB that it holds and leaves: %o', (row) => {
-  const { written, grown, inherited = 0, allocated = inherited, unused, free, endangers } = row;
-  const cost = {
-    writtenBytes: written * mebibyte,
-    grownBytes: grown * mebibyte,
-    inheritedBytes: inherited * mebibyte,
-    allocatedBytesMax: allocated * mebibyte,
-  };
-  expect(endangersDisk(cost, unused * mebibyte, free * mebibyte)).toBe(endangers);
+  { unused: 600, free: 400, endangers: false },
+  { unused: 170, free: 147, endangers: false },
+  { unused: 50_000, free: 128, endangers: false },
+  { unused: 200, free: 127, endangers: true },
+  { unused: 10, free: 9, endangers: true },
+  { unused: 1, free: 9, endangers: false },
+])('compares the unused MiB of the file with the free MiB of the disk: %o', ({ unused, free, endangers }) => {
+  expect(endangersDisk(unused * mebibyte, free * mebibyte)).toBe(endangers);
 });
 
 test('cancels slow views before they fill the disk, also when they are retried, and serves a short one', async () => {
@@ -45,20 +31,24 @@ test('cancels slow views before they fill the disk, also when they are retried, 
     expect(() => view.range(buckets.key, { from: '' })).toThrow(ViewCanceledError);
     view.close();
   }
-  expect(backend.sizeBytes()).toBeLessThan(6 * mebibyte);
+  // Half of the disk, plus one commit of about 0.3 MiB for each attempt.
+  expect(backend.sizeBytes()).toBeLessThan((4 + 8 * 0.3) * mebibyte);
   expect((await viewUnderWrites(backend, 8)).range(buckets.key, { from: '' })).toHaveLength(1);
   await backend.close();
 });
 
-test('keeps a view while removals free more space than the disk has left', async () => {
+test('keeps a view on a nearly full disk while the file does not grow', async () => {
   const backend = await backendOnDisk(() => mebibyte / 2);
+  backend.put(buckets.key, 'hot', Buffer.alloc(4 * mebibyte));
+  await backend.commit().done;
+  await commitTinyWrites(backend, 3);
   const keys = Array.from({ length: 5_000 }, (_, i) => String(i).padStart(200, '0'));
   for (const key of keys) backend.put(buckets.key, key, Buffer.alloc(100));
   const view = await backend.openView();
   for (const key of keys) backend.remove(buckets.key, key);
   await backend.commit().done;
   await commitTinyWrites(backend, 2);
-  expect(view.range(buckets.key, { from: '' })).toHaveLength(keys.length);
+  expect(view.range(buckets.key, { from: '' })).toHaveLength(keys.length + 1);
 });
 
 test('keeps retries from filling the disk when commits copy far more than they write', async () => {
@@ -71,42 +61,16 @@ test('keeps retries from filling the disk when commits copy far more than they w
   expect(backend.sizeBytes()).toBeLessThan(0.75 * mebibyte);
 });
 
-test('keeps a view after a canceled one when a value fits in no run of free pages', async () => {
-  const backend = await backendOnDisk((sizeBytes) => 8 * mebibyte - sizeBytes);
-  const canceled = await backend.openView();
-  for (let i = 0; i < 20; i++) {
-    backend.put(buckets.key, 'hot', Buffer.alloc(mebibyte / 4));
-    backend.put(buckets.key, `kept${i}`, Buffer.alloc(20_000));
-    await backend.commit().done;
-  }
+test('keeps a view above the reserve, even after a canceled one', async () => {
+  let freeBytes = mebibyte;
+  const backend = await backendOnDisk(() => freeBytes);
+  const canceled = await viewUnderWrites(backend, 10);
   expect(() => canceled.range(buckets.key, { from: '' })).toThrow(ViewCanceledError);
-  const view = await backend.openView();
+  freeBytes = 128 * mebibyte;
   const sizeBytes = backend.sizeBytes();
-  backend.put(buckets.key, 'large', Buffer.alloc(mebibyte));
-  await commitTinyWrites(backend, 2);
+  const view = await viewUnderWrites(backend, 20);
   expect(backend.sizeBytes()).toBeGreaterThan(sizeBytes);
-  expect(view.range(buckets.key, { from: '' })).toHaveLength(21);
-});
-
-test('keeps a view whose own writes fit on the disk, whatever happened to earlier views', () => {
-  const valueSizes = fc.array(fc.integer({ min: 50_000, max: 150_000 }), { minLength: 10, maxLength: 15 });
-  const property = fc.asyncProperty(fc.array(valueSizes, { minLength: 1, maxLength: 2 }), async (earlierViews) => {
-    const backend = await backendOnDisk(() => mebibyte);
-    for (const [i, sizes] of earlierViews.entries()) {
-      const earlier = await backend.openView();
-      for (const [j, sizeBytes] of sizes.entries()) {
-        backend.put(buckets.key, 'hot', Buffer.alloc(sizeBytes));
-        backend.put(buckets.key, `kept ${i} ${j}`, Buffer.alloc(20_000));
-        await backend.commit().done;
-      }
-      earlier.close();
-    }
-    const view = await backend.openView();
-    backend.put(buckets.key, 'large', Buffer.alloc(250_000));
-    await commitTinyWrites(backend, 2);
-    expect(view.range(buckets.key, { from: '' })).toHaveLength(1 + earlierViews.flat().length);
-  });
-  return fc.assert(property, { seed: testSeed(), numRuns: scaled(5), endOnFailure: true });
+  expect(view.range(buckets.key, { from: '' })).toHaveLength(1);
 });
 
 async function backendOnDisk(freeBytesAt: (sizeBytes: number) => number): Promise<Backend> {

@@ -25,8 +25,8 @@ export class TooManyViewsError extends Error {
   }
 }
 
-/** No view is canceled while this much space is left, which is enough for the WAL. */
-const reserveBytesMax = 3 * 1024 ** 3;
+/** No view is canceled while this much space is free. It leaves enough for the WAL and the commits in progress. */
+const reserveBytes = 128 * 1024 ** 2;
 
 /** The view was closed to keep the disk from filling up. The store is intact, and the caller can retry. */
 export class ViewCanceledError extends Error {
@@ -39,35 +39,12 @@ export class ViewCanceledError extends Error {
   }
 }
 
-/** What has happened to a store since a view was opened. */
-export interface ViewCost {
-  readonly writtenBytes: number;
-  /** How much the file has grown. */
-  readonly grownBytes: number;
-  /** How much it grew under views that were canceled earlier. Otherwise, each retry could halve the free space. */
-  readonly inheritedBytes: number;
-  /** The sum of {@link commitBytesMax} over the commits. */
-  readonly allocatedBytesMax: number;
-}
-
-/** Returns a high estimate of the space that a commit allocates: its values, a page per row, and 16 branch and free-list pages. */
-export function commitBytesMax(putBytes: number, rows: number): number {
-  return putBytes + (rows + 16) * 4096;
-}
-
 /**
- * Returns whether a view endangers the disk: it holds more space than writes have left, and that
- * is less than 3 GiB. `unusedBytes` are the free pages of the file, whether reusable or not.
+ * Returns whether a view under which the file has grown endangers the disk. `unusedBytes` are the
+ * free pages of the file, which is the most that views can be holding.
  */
-export function endangersDisk(cost: ViewCost, unusedBytes: number, freeBytes: number): boolean {
-  const hasGrown = cost.grownBytes > 0;
-  // A large value can grow the file long before the commits have used up the pages of canceled views.
-  const inheritedBytes = Math.min(cost.inheritedBytes, cost.allocatedBytesMax);
-  const grownBytes = hasGrown ? inheritedBytes + cost.grownBytes : 0;
-  const heldBytes = Math.min(Math.max(cost.writtenBytes, grownBytes), unusedBytes);
-  // Once the file grows, the remaining free pages are held or too scattered, so writes depend on the disk alone.
-  const reusableBytes = hasGrown ? 0 : unusedBytes - heldBytes;
-  return freeBytes + reusableBytes < Math.min(heldBytes, reserveBytesMax);
+export function endangersDisk(unusedBytes: number, freeBytes: number): boolean {
+  return freeBytes < Math.min(unusedBytes, reserveBytes);
 }
 
 /** Throws TooManyViewsError if `open` views have reached the limit for `user`. */
