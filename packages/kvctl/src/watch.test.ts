@@ -42,8 +42,8 @@ async function requested(line: string, runOptions?: RunOptions): Promise<readonl
   await run(
     line,
     (request, serverStream) => {
-      requests.push(request);
       if (request.createRequest === undefined) return;
+      requests.push(request);
       const rejection = 'etcdserver: mvcc: required revision has been compacted';
       serverStream.send({ header, watchId: -1n, created: true, canceled: true, cancelReason: rejection });
     },

@@ -40,13 +40,15 @@ export class WatchMembers {
   denial: string | undefined;
   /** Lagging members, with the revision at which each has stopped. */
   readonly stalled: Map<string, number> = new Map();
-  /** While true, watches get no events, although their streams respond to requests. */
+  /** While true, watches get no events, although their streams respond to create and cancel requests. */
   holdsEvents = false;
   /**
    * Behaves like etcd before 3.4.34 and 3.5.16, which accepts a watch at the compacted revision but
    * omits the deletes of that revision.
    */
   losesCompactedDeletes = false;
+  /** Behaves like etcd 3.4.23, which responds to every progress request immediately, even ahead of events. */
+  sendsEarlyProgress = false;
   compactRevision = 0;
   clusterId = 1n;
   readonly #history = new Map<number, readonly Event[]>();
@@ -171,7 +173,8 @@ export class WatchMembers {
       const { createRequest, cancelRequest, progressRequest } = WatchRequest.decode(bytes);
       const header = this.#header(stream);
       if (createRequest !== undefined) this.#create(served, createRequest);
-      if (progressRequest !== undefined) send(stream, { header, watchId: -1n });
+      const responds = this.sendsEarlyProgress || (served.watches.size > 0 && !this.holdsEvents);
+      if (progressRequest !== undefined && responds) send(stream, { header, watchId: -1n });
       if (cancelRequest !== undefined && served.watches.delete(cancelRequest.watchId)) {
         send(stream, { header, watchId: cancelRequest.watchId, canceled: true });
       }

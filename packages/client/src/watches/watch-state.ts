@@ -121,10 +121,10 @@ export class WatchState implements Watcher {
     this.#take(header, this.#completeRevisions(response));
   }
 
-  /** Handles a stream-wide progress response: all events up to its revision have been delivered. */
-  streamProgress(header: ResponseHeader | undefined): void {
+  /** Handles a stream-wide progress response. The resume revision advances only if it is known to cover this watch. */
+  streamProgress(header: ResponseHeader | undefined, isCovered: boolean): void {
     const known = this.#see(header);
-    this.#moveTo(known.revision + 1);
+    if (isCovered) this.#moveTo(known.revision + 1);
     if (!this.#wantsProgress) return;
     this.#wantsProgress = false;
     this.#enqueue({ kind: 'progress', header: known });

@@ -8,7 +8,7 @@
  * watch with a slow reader is canceled on the member and recreated later with a new id; responses
  * for its old id are dropped.
  */
-import { Fifo, microtask, type Timer } from '@quorate/base';
+import { Fifo, type Timer } from '@quorate/base';
 import {
   KvError,
   kvErrorCodeOf,
@@ -29,6 +29,7 @@ import {
   StoreReplacedError,
   WatchCanceledError,
 } from '../common/errors.ts';
+import { ProgressRequests, type WatchOrigin } from './progress-requests.ts';
 import { areFromDifferentClusters, StoreCheck } from './store-check.ts';
 import { parseWatchOptions, type Watcher, type WatchOptions, watchRequest } from './watch.ts';
 import { type WatchHost, WatchState } from './watch-state.ts';
@@ -37,6 +38,11 @@ type Call = BidiCall<WatchRequest, WatchResponse>;
 
 interface PendingCreate {
   watch: WatchState | undefined;
+  readonly requestCount: WatchOrigin['requestCount'];
+}
+
+interface AcceptedWatch extends WatchOrigin {
+  readonly watch: WatchState;
 }
 
 const { watch: watchMethod } = watchService.methods;
@@ -88,20 +94,18 @@ class SharedStream implements WatchHost {
   /** Create requests that await a response, in order. A withdrawn one has no watch. */
   #pending = new Fifo<PendingCreate>();
   readonly #pendingByWatch = new Map<WatchState, PendingCreate>();
-  readonly #byId = new Map<bigint, WatchState>();
+  readonly #byId = new Map<bigint, AcceptedWatch>();
   readonly #ids = new Map<WatchState, bigint>();
   /** Endpoints that reported no leader since the last create response. */
   readonly #leaderless = new Set<string>();
   /** True when every endpoint has reported no leader or was unreachable. */
   #isLeaderless = false;
   #call: Call | undefined;
+  /** Defined whenever `#call` is. */
+  #progress: ProgressRequests | undefined;
   /** Fires when a create response is overdue. */
   #overdue: Timer | undefined;
   #isRunning = false;
-  /**
-   * True if the latest request was for progress, and was sent by the code that is still running.
-   */
-  #isProgressRequested = false;
   readonly #check: StoreCheck;
   /** Aborts the current stream or connection attempt when no watches remain. */
   #attempt = new AbortController();
@@ -128,12 +132,7 @@ class SharedStream implements WatchHost {
   }
 
   wantsProgress(): void {
-    if (this.#isProgressRequested || this.#call === undefined) return;
-    this.#isProgressRequested = true;
-    microtask(() => {
-      this.#isProgressRequested = false;
-    });
-    this.#call.send({ progressRequest: {} });
+    this.#progress?.request();
   }
 
   left(watch: WatchState): void {
@@ -190,6 +189,7 @@ class SharedStream implements WatchHost {
 
   #begin(call: Call): void {
     this.#call = call;
+    this.#progress = new ProgressRequests(call, this.#caller.clock);
     for (const watch of this.#watches) this.#create(watch);
     if ([...this.#watches].some((watch) => watch.awaitsProgress)) this.wantsProgress();
   }
@@ -197,6 +197,8 @@ class SharedStream implements WatchHost {
   /** Detaches all watches from a stream that has ended. */
   #forget(): void {
     this.#call = undefined;
+    this.#progress?.close();
+    this.#progress = undefined;
     this.#pending = new Fifo();
     this.#pendingByWatch.clear();
     this.#overdue?.cancel();
@@ -209,10 +211,9 @@ class SharedStream implements WatchHost {
 
   #create(watch: WatchState): void {
     if (this.#call === undefined || watch.isFull) return;
-    const pending = { watch };
+    const pending = { watch, requestCount: this.#progress!.createSent() };
     this.#pending.push(pending);
     this.#pendingByWatch.set(watch, pending);
-    this.#isProgressRequested = false;
     const createRequest: WatchCreateRequest = watch.createRequest();
     this.#call.send({ createRequest });
     this.#overdue ??= this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());
@@ -234,7 +235,7 @@ class SharedStream implements WatchHost {
   }
 
   #cancel(id: bigint): void {
-    const watch = this.#byId.get(id);
+    const watch = this.#byId.get(id)?.watch;
     this.#byId.delete(id);
     if (watch !== undefined) this.#ids.delete(watch);
     this.#call?.send({ cancelRequest: { watchId: id } });
@@ -246,18 +247,27 @@ class SharedStream implements WatchHost {
       return;
     }
     if (response.watchId === noWatch) {
-      for (const watch of this.#byId.values()) watch.streamProgress(response.header);
+      this.#progressed(response);
       return;
     }
-    const watch = this.#byId.get(response.watchId);
+    const watch = this.#byId.get(response.watchId)?.watch;
     if (watch === undefined) return;
     if (response.canceled) this.#reject(watch, response);
     else watch.receive(response);
   }
 
+  #progressed({ header }: WatchResponse): void {
+    const progress = this.#progress!;
+    progress.progressReceived();
+    for (const accepted of this.#byId.values()) {
+      accepted.watch.streamProgress(header, progress.covers(accepted, header?.revision ?? 0));
+    }
+  }
+
   #created(response: WatchResponse): void {
     this.#foundLeader();
-    const watch = this.#pending.shift()?.watch;
+    this.#progress!.createReceived();
+    const { watch, requestCount = 0 } = this.#pending.shift() ?? {};
     if (watch !== undefined) this.#pendingByWatch.delete(watch);
     this.#overdue?.cancel();
     this.#overdue =
@@ -270,7 +280,7 @@ class SharedStream implements WatchHost {
       this.#call?.send({ cancelRequest: { watchId: response.watchId } });
       return;
     }
-    this.#byId.set(response.watchId, watch);
+    this.#byId.set(response.watchId, { watch, requestCount, revision: response.header?.revision ?? 0 });
     this.#ids.set(watch, response.watchId);
     const { newest } = watch;
     const { header } = response;
