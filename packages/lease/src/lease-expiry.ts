@@ -53,6 +53,8 @@ export class LeaseExpiry<Lease extends TimedLease> {
   #begun: { readonly atMs: number; readonly extendMs: number } | undefined;
   /** State of the background scheduling pass after a promotion. Undefined once it is complete. */
   #scheduling: { readonly left: Iterator<Lease>; readonly spread: ExpirySpread } | undefined;
+  /** The leases that the last search for checkpoints did not reach. */
+  #unvisited: Iterable<Lease> = [];
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
     this.#clock = clock;
@@ -156,21 +158,25 @@ export class LeaseExpiry<Lease extends TimedLease> {
 
   /**
    * Returns up to `max` leases whose checkpoint is missing or old, with their remaining TTL, and
-   * marks those checkpoints as proposed. These are long leases, and optionally inherited ones.
+   * marks those checkpoints as proposed. These are long leases, and optionally inherited ones. It
+   * continues where the last call stopped, so that every lease gets its turn however many are due.
    */
-  takeCheckpoints(leases: Iterable<Lease>, max: number, includesInherited: boolean): Checkpoint[] {
+  takeCheckpoints(leases: ReadonlyMap<LeaseId, Lease>, max: number, includesInherited: boolean): Checkpoint[] {
     const nowMs = this.#clock.nowMs();
     const taken: Checkpoint[] = [];
     if (!this.isRunning) return taken;
-    for (const lease of leases) {
-      if (taken.length === max) break;
-      if (!this.#isScheduled(lease) || lease.expiryMs <= nowMs) continue;
-      if (lease.proposedMs !== undefined && nowMs - lease.proposedMs < checkpointAgainMs) continue;
-      const remainingTTL =
-        includesInherited && lease.isInherited ? this.#inheritedCheckpoint(lease, nowMs) : longCheckpoint(lease, nowMs);
-      if (remainingTTL === undefined) continue;
-      lease.proposedMs = nowMs;
-      taken.push({ id: lease.id, remainingTTL });
+    for (const unvisited of [this.#unvisited, leases.values()]) {
+      this.#unvisited = unvisited;
+      for (const lease of unvisited) {
+        if (!this.#isScheduled(lease) || lease.expiryMs <= nowMs) continue;
+        if (lease.proposedMs !== undefined && nowMs - lease.proposedMs < checkpointAgainMs) continue;
+        const isInherited = includesInherited && lease.isInherited;
+        const remainingTTL = isInherited ? this.#inheritedCheckpoint(lease, nowMs) : longCheckpoint(lease, nowMs);
+        if (remainingTTL === undefined) continue;
+        lease.proposedMs = nowMs;
+        taken.push({ id: lease.id, remainingTTL });
+        if (taken.length >= max) return taken;
+      }
     }
     return taken;
   }
@@ -189,6 +195,7 @@ export class LeaseExpiry<Lease extends TimedLease> {
 
   #beginEpoch(): void {
     this.#epoch++;
+    this.#unvisited = [];
     this.#running = new DeadlineHeap();
     this.#expired = new DeadlineHeap();
   }

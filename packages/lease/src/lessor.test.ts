@@ -267,6 +267,20 @@ describe('checkpoints', () => {
     expect(lessor.takeCheckpoints(10)).toEqual([{ id: 1n, remainingTTL: 290 }]);
   });
 
+  test('reach every lease in turn when more are due than fit', () => {
+    for (let id = 1n; id <= 5n; id++) lessor.grant(id, 86_400);
+    promote(lessor, 0);
+    const ids: LeaseId[] = [];
+    for (let pass = 0; pass < 4; pass++) {
+      clock.ms += checkpointAgainMs;
+      for (const { id, remainingTTL } of lessor.takeCheckpoints(2)) {
+        lessor.checkpoint(id, remainingTTL);
+        ids.push(id);
+      }
+    }
+    expect(ids).toEqual([1n, 2n, 3n, 4n, 5n, 1n, 2n, 3n]);
+  });
+
   test('survive a restart', () => {
     lessor.grant(1n, 600);
     lessor.checkpoint(1n, 100);

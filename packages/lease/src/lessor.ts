@@ -270,7 +270,7 @@ export class Lessor {
 
   /** See {@link LeaseExpiry.takeCheckpoints}. */
   takeCheckpoints(max: number, includesInherited = false): Checkpoint[] {
-    return this.#expiry.takeCheckpoints(this.#leases.values(), max, includesInherited);
+    return this.#expiry.takeCheckpoints(this.#leases, max, includesInherited);
   }
 
   #notifyWaiters(id: LeaseId): void {
