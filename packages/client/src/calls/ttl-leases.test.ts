@@ -1,10 +1,12 @@
+import { SeededRandom } from '@quorate/base';
+import { ManualClock } from '@quorate/base/testing';
 import { KvError } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { Session } from '../locks/session.ts';
 import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
 import { warningsOf } from '../testing/warnings.ts';
-import { warnOfMilliseconds, withTtlLeases } from './ttl-leases.ts';
+import { SharedLeases, warnOfMilliseconds, withTtlLeases } from './ttl-leases.ts';
 
 /** Expiry time by lease id. */
 function endsOf(cluster: MiniCluster): Map<bigint, number> {
@@ -45,6 +47,38 @@ test('a few keys expire on time, many keys up to 5% late, and none early', async
     }),
     { numRuns: 100 },
   );
+});
+
+const month = 30 * 86_400;
+
+test.for<{ mix: string; ttlsAt: (second: number, random: SeededRandom) => number[]; leasesMax: number }>([
+  { mix: 'rare long TTLs among short ones', ttlsAt: (second) => (second % 20 ? [60] : [month]), leasesMax: 11 },
+  { mix: 'TTLs that count down to a date', ttlsAt: (second) => [month - second], leasesMax: 14 },
+  { mix: 'descending TTLs', ttlsAt: (second) => [month - 100 * second], leasesMax: 20 },
+  { mix: 'random TTLs', ttlsAt: (_, random) => [86_400 + random.below(month)], leasesMax: 550 },
+])('an hour of $mix leaves at most $leasesMax long leases', ({ ttlsAt, leasesMax }) => {
+  const [clock, random] = [new ManualClock(), new SeededRandom(1)];
+  const shared = new SharedLeases(clock);
+  const granted: number[] = [];
+  const service = { grant: async (ttl: number) => ({ id: BigInt(granted.push(ttl)) }), revoke: async () => {} };
+  for (let second = 0; second < 3_600; second++) {
+    for (const ttl of ttlsAt(second, random)) {
+      const leftMs = shared.take(service, ttl, {}).untilMs - clock.nowMs();
+      expect(leftMs >= ttl * 1_000 && leftMs <= ttl * 1_050).toBe(true);
+    }
+    clock.advance(1_000);
+  }
+  expect(granted.filter((ttl) => ttl > 3_600).length).toBeLessThanOrEqual(leasesMax);
+});
+
+test('a short TTL does not use the rest of a long lease, which a restart may have extended', async () => {
+  const cluster = new MiniCluster();
+  const ends = endsOf(cluster);
+  const client = cluster.client();
+  for (let i = 0; i < 12; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
+  cluster.clock.skip(ends.get(await leaseOf(client, 'k/11'))! - cluster.clock.nowMs() - 61_000);
+  await client.text.put('short', 'v', { ttl: 60 });
+  expect(ends.get(await leaseOf(client, 'short'))).toBe(cluster.clock.nowMs() + 60_000);
 });
 
 test('replaces a shared lease that was revoked', async () => {

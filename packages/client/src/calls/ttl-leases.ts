@@ -20,7 +20,8 @@ const slackMax = 0.05;
 const ownMax = 10;
 /** Maximum keys per lease. They are all deleted in one step when it expires. */
 const keysMax = 1_000;
-const knownMax = 50;
+/** A lease is remembered for this fraction of its TTL, after which no key with a similar TTL expires near it. */
+const knownFraction = 2 * slackMax;
 /** How often denied writes can replace a shared lease. Otherwise, each forbidden write would cost a lease. */
 const denialIntervalMs = 10_000;
 
@@ -40,6 +41,7 @@ interface LeaseClient {
 /** A lease that is never renewed. */
 export interface SharedLease {
   readonly granted: Promise<bigint>;
+  readonly ttlMs: number;
   /**
    * Time until which the lease is certainly alive, on both clocks. The monotonic clock stops while
    * the host is suspended.
@@ -59,7 +61,7 @@ export interface SharedLease {
 /** The TTL leases of one client. */
 export class SharedLeases {
   readonly #clock: Clock;
-  /** Recently granted leases, newest first. */
+  /** Leases that can still be chosen or counted, newest first: about ten for each group of similar TTLs. */
   #known: SharedLease[] = [];
   /** When a denied write last stopped the sharing of a lease. */
   #deniedAtMs = Number.NEGATIVE_INFINITY;
@@ -75,23 +77,28 @@ export class SharedLeases {
   take(lease: LeaseService, ttl: number, call: CallOptions): SharedLease {
     const seconds = Math.ceil(ttl);
     const slackSeconds = Math.floor(seconds * slackMax);
-    const slackMs = slackSeconds * 1_000;
+    if (slackSeconds === 0) return this.#grant(lease, seconds, call, 1);
+    const [ttlMs, slackMs] = [seconds * 1_000, slackSeconds * 1_000];
+    const [nowMs, wallMs] = [this.#clock.nowMs(), this.#clock.wallMs()];
+    const leftMs = (known: SharedLease): number => Math.min(known.untilMs - nowMs, known.untilWallMs - wallMs);
     const options = sharedOptions(call);
-    let keyCount = 0;
     for (const known of this.#known) {
-      const overMs = this.#leftMs(known) - seconds * 1_000;
-      if (Math.abs(overMs) > slackMs) continue;
-      if (overMs >= 0 && known.keyCount < known.keysMax && isSame(known.pendingOptions ?? options, options)) {
+      // The upper bound is on the whole TTL, because a new leader may have restarted the countdown.
+      const fits = leftMs(known) >= ttlMs && known.ttlMs <= ttlMs + slackMs;
+      if (fits && known.keyCount < known.keysMax && isSame(known.pendingOptions ?? options, options)) {
         known.keyCount += 1;
         return known;
       }
-      keyCount += known.keyCount;
     }
-    const isShared = slackMs > 0 && keyCount >= ownMax;
+    const recent = this.#known.filter((known) => leftMs(known) >= (1 - knownFraction) * known.ttlMs);
+    const near = recent.filter((known) => Math.abs(leftMs(known) - ttlMs) <= slackMs);
+    const isShared = near.reduce((sum, { keyCount }) => sum + keyCount, 0) >= ownMax;
+    // The middle of the window also suits slightly shorter TTLs, such as those that count down to a date.
     const made = isShared
-      ? this.#grant(lease, seconds + slackSeconds, options, keysMax)
+      ? this.#grant(lease, seconds + Math.ceil(slackSeconds / 2), options, keysMax)
       : this.#grant(lease, seconds, call, 1);
-    if (slackMs > 0) this.#known = [made, ...this.#known.slice(0, knownMax - 1)];
+    const replaced = near.filter(({ keyCount }) => keyCount === keysMax);
+    this.#known = [made, ...recent.filter((known) => !replaced.includes(known))];
     return made;
   }
 
@@ -111,6 +118,7 @@ export class SharedLeases {
   #grant(lease: LeaseService, seconds: number, call: CallOptions, keysMax: number): SharedLease {
     const made: SharedLease = {
       granted: lease.grant(seconds, {}, call).then(({ id }) => id),
+      ttlMs: seconds * 1_000,
       untilMs: this.#clock.nowMs() + seconds * 1_000,
       untilWallMs: this.#clock.wallMs() + seconds * 1_000,
       keysMax,
@@ -125,10 +133,6 @@ export class SharedLeases {
       () => this.forget(made),
     );
     return made;
-  }
-
-  #leftMs({ untilMs, untilWallMs }: SharedLease): number {
-    return Math.min(untilMs - this.#clock.nowMs(), untilWallMs - this.#clock.wallMs());
   }
 }
 
