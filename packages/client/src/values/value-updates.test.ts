@@ -33,6 +33,29 @@ describe('Values.update', () => {
     expect([cluster.state, cluster.revision]).toEqual([{ n: '100' }, 3]);
   });
 
+  test('batches by full key, through whichever namespace object the updates come', async () => {
+    const { cluster, client } = setUp();
+    const updates = Array.from({ length: 20 }, () => [
+      client.namespace('ä/').namespace('b/').json.update('n', plusOne),
+      client.namespace('ä/').json.update('b/n', plusOne),
+      client.json.update('ä/b/n', plusOne),
+      client.namespace('other/').json.update('n', plusOne),
+    ]);
+    await cluster.clock.settle(Promise.all(updates.flat()));
+    expect([await client.json.get('ä/b/n'), await client.json.get('other/n'), cluster.revision]).toEqual([60, 20, 5]);
+  });
+
+  test('gives each caller its own codec, and its own name of the key in errors', async () => {
+    const { client } = setUp();
+    await client.text.put('a/n', 'text');
+    const outcomes = await Promise.allSettled([
+      client.json.update('a/n', plusOne),
+      client.namespace('a/').json.update('n', plusOne),
+      client.text.update('a/n', (text) => `${text}!`),
+    ]);
+    expect(outcomes).toMatchObject([{ reason: { key: 'a/n' } }, { reason: { key: 'n' } }, { value: 'text!' }]);
+  });
+
   test('passes the timeout of the caller to every call', async () => {
     const { client } = setUp();
     const unary = client.unary.bind(client);

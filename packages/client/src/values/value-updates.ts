@@ -7,6 +7,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { Deferred, type Key, keyFromBytes, keyToBytes, TransientMap, unlessAborted } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
+import { callerAccess } from '../calls/caller-access.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
@@ -30,6 +31,8 @@ export interface UpdateOptions extends Limits {
 
 /** An update whose caller is waiting for the result. */
 interface PendingUpdate<Base> {
+  /** The key within the caller's namespace, for its errors. */
+  readonly key: Key;
   readonly change: Change<Base>;
   /** The caller's async context, in which `change` runs. */
   readonly context: AsyncResource;
@@ -77,12 +80,24 @@ const refillBelow = 1_000;
 
 type Outcome<Base> = { readonly value: Base } | { readonly error: unknown };
 
-/** The pending updates of one client. */
+/** Queued updates by full key. An entry exists only while the key is being updated. */
+type Queues<Base> = TransientMap<Key, PendingUpdate<Base>[]>;
+
+/** A namespace's prefix, and the queues of its client. */
+interface QueueScope<Base> {
+  readonly prefix: Key;
+  readonly queues: Queues<Base>;
+}
+
+/** The queues of each client, by codec. Applications may create a namespace object for each request. */
+const queuesByRoot = new WeakMap<object, Map<object, unknown>>();
+
+/** Updates the values of a client or a namespace. The one that starts a key's queue sends all its writes. */
 export class ValueUpdates<Base> {
   readonly #space: Space;
   readonly #codec: ValueCodec<Base>;
-  /** Queued updates by key. An entry exists only while the key is being updated. */
-  readonly #queues = new TransientMap<Key, PendingUpdate<Base>[]>();
+  /** Set by the first update, because the space creates this object before it has its caller. */
+  #scope: QueueScope<Base> | undefined;
   /** Calls that use the client's timeout are kept apart, so that other keys cannot extend it. */
   readonly #batchers: { readonly timed: Batchers; readonly untimed: Batchers } | undefined;
 
@@ -101,6 +116,7 @@ export class ValueUpdates<Base> {
   async update(key: Bytes, change: Change<Base>, { ttl, ...limits }: UpdateOptions): Promise<Base> {
     limits.signal?.throwIfAborted();
     const waiting: PendingUpdate<Base> = {
+      key: keyFromBytes(toBuffer(key)),
       change,
       context: new AsyncResource('QuorateUpdate'),
       ttl,
@@ -109,7 +125,7 @@ export class ValueUpdates<Base> {
       isAbandoned: false,
     };
     const { promise } = waiting.done;
-    this.#add(keyFromBytes(toBuffer(key)), waiting);
+    this.#add(waiting);
     if (limits.timeoutMs === undefined && limits.signal === undefined) return promise;
     try {
       return await within(this.#space, limits, (signal) => unlessAborted(promise, signal));
@@ -120,18 +136,22 @@ export class ValueUpdates<Base> {
     }
   }
 
-  #add(key: Key, waiting: PendingUpdate<Base>): void {
-    const queue = this.#queues.get(key);
+  #add(waiting: PendingUpdate<Base>): void {
+    this.#scope ??= queueScopeOf(this.#space, this.#codec);
+    const { queues, prefix } = this.#scope;
+    // An empty key is invalid, and must not share the queue of the key that equals the prefix.
+    const fullKey = waiting.key === '' ? '' : prefix + waiting.key;
+    const queue = queues.get(fullKey);
     if (queue !== undefined) {
       queue.push(waiting);
       return;
     }
     const begun = [waiting];
-    this.#queues.set(key, begun);
-    void this.#work(key, begun);
+    queues.set(fullKey, begun);
+    void this.#work(waiting.key, begun, () => queues.delete(fullKey));
   }
 
-  async #work(key: Key, queue: PendingUpdate<Base>[]): Promise<void> {
+  async #work(key: Key, queue: PendingUpdate<Base>[], onEmpty?: () => void): Promise<void> {
     let current: KeyState | undefined;
     while (queue.length > 0) {
       const [{ ttl, context }] = queue as [PendingUpdate<Base>];
@@ -149,7 +169,7 @@ export class ValueUpdates<Base> {
         }
       }
     }
-    if (this.#queues.get(key) === queue) this.#queues.delete(key);
+    onEmpty?.();
   }
 
   /**
@@ -169,7 +189,7 @@ export class ValueUpdates<Base> {
         batch.changes = batch.changes.filter(({ isAbandoned }) => !isAbandoned);
         const { changes, ttl } = batch;
         if (changes.length === 0) return undefined;
-        const { outcomes, value } = await this.#apply(key, changes, current.value);
+        const { outcomes, value } = await this.#apply(changes, current.value);
         if (value === undefined) {
           // All changes threw, possibly because of a value that is out of date.
           if (!current.isFresh) {
@@ -198,14 +218,13 @@ export class ValueUpdates<Base> {
    * threw.
    */
   async #apply(
-    key: Buffer,
     changes: readonly PendingUpdate<Base>[],
     current: Buffer | undefined,
   ): Promise<{ readonly outcomes: readonly Outcome<Base>[]; readonly value: Buffer | undefined }> {
     let value = current;
     let isChanged = false;
     const outcomes: Outcome<Base>[] = [];
-    for (const { change, context, done, isAbandoned } of changes) {
+    for (const { key, change, context, done, isAbandoned } of changes) {
       // The caller may have been rejected while an earlier change ran.
       if (isAbandoned) {
         outcomes.push({ error: undefined });
@@ -214,7 +233,7 @@ export class ValueUpdates<Base> {
       try {
         // Decode or copy the value for each change, because a change may mutate its argument.
         const own = value !== undefined && this.#codec === bytesCodec ? Buffer.from(value) : value;
-        const decoded = own === undefined ? undefined : readValue(this.#codec, { key, value: own });
+        const decoded = own === undefined ? undefined : readValue(this.#codec, { key: keyToBytes(key), value: own });
         const returned = context.runInAsyncScope(change, undefined, decoded);
         // A change that hangs must not block the key after its timeout.
         const limited = isThenable(returned) ? Promise.race([done.promise, returned]) : returned;
@@ -258,6 +277,14 @@ export class ValueUpdates<Base> {
     });
     return response!;
   }
+}
+
+function queueScopeOf<Base>(space: Space, codec: ValueCodec<Base>): QueueScope<Base> {
+  const { root, prefix } = callerAccess.scopeOf(space);
+  const byCodec = queuesByRoot.get(root) ?? new Map<object, unknown>();
+  const queues = (byCodec.get(codec) ?? new TransientMap()) as Queues<Base>;
+  queuesByRoot.set(root, byCodec.set(codec, queues));
+  return { queues, prefix: keyFromBytes(Buffer.from(prefix, 'hex')) };
 }
 
 /** Excludes the gRPC status of a request that was sent, because a stream reset can have it too. */
