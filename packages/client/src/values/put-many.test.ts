@@ -16,3 +16,14 @@ test.for([
   });
   expect([peak, done]).toEqual([most, 2 * most + 1]);
 });
+
+test('waits for the writes in flight before it rejects with the error of a generator', async () => {
+  function* entries(): Generator<number> {
+    yield* [1, 2, 3];
+    throw new Error('bad row');
+  }
+  const written: number[] = [];
+  const put = (entry: number): Promise<number> => new Promise(setImmediate).then(() => written.push(entry));
+  await expect(putMany(entries(), put)).rejects.toThrow('bad row');
+  expect(written).toEqual([1, 2, 3]);
+});

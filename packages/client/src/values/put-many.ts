@@ -35,11 +35,14 @@ export async function putMany<Entry>(
       fewer.notify();
     }
   };
-  for await (const entry of entries) {
-    if (failures.length > 0) break;
-    void begin(entry);
-    while (inFlight >= inFlightMax || inFlightBytes >= inFlightBytesMax) await fewer.wait();
+  try {
+    for await (const entry of entries) {
+      if (failures.length > 0) break;
+      void begin(entry);
+      while (inFlight >= inFlightMax || inFlightBytes >= inFlightBytesMax) await fewer.wait();
+    }
+  } finally {
+    while (inFlight > 0) await fewer.wait();
   }
-  while (inFlight > 0) await fewer.wait();
   if (failures.length > 0) throw failures[0];
 }

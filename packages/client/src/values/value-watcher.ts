@@ -36,10 +36,17 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
   readonly #watcher: Watcher;
   readonly #read: (kv: KeyValue) => Value;
   readonly #invalid: InvalidValues;
-  readonly #changes = new Fifo<ValueChange<Value>>();
+  readonly #signal: AbortSignal | undefined;
+  #changes = new Fifo<ValueChange<Value>>();
 
   /** @internal Use {@link Values.watch}. */
-  constructor(watcher: Watcher, read: (kv: KeyValue) => Value, onInvalid: ValueWatchOptions['onInvalid']) {
+  constructor(
+    watcher: Watcher,
+    read: (kv: KeyValue) => Value,
+    onInvalid: ValueWatchOptions['onInvalid'],
+    signal?: AbortSignal,
+  ) {
+    this.#signal = signal;
     this.#watcher = watcher;
     this.#read = read;
     this.#invalid = new InvalidValues(onInvalid);
@@ -51,6 +58,10 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
   async next(): Promise<IteratorResult<ValueChange<Value>, undefined>> {
     for (;;) {
       const value = this.#changes.shift();
+      if (value !== undefined && this.#signal?.aborted) {
+        this.cancel();
+        throw this.#signal.reason;
+      }
       if (value !== undefined) return { done: false, value };
       const update = await this.#watcher.next();
       if (update.done === true) return update;
@@ -66,6 +77,7 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
 
   /** Cancels the watch. */
   cancel(): void {
+    this.#changes = new Fifo();
     this.#watcher.cancel();
   }
 

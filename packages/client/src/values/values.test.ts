@@ -1,5 +1,6 @@
 import { inspect } from 'node:util';
 import { describe, expect, test, vi } from 'vitest';
+import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import type { MapChange } from './live-map.ts';
 import { bytesCodec, type InvalidValueError, jsonCodec, textCodec } from './value-codec.ts';
@@ -541,4 +542,20 @@ describe('follow with an asynchronous parse function', () => {
     await using map = await json.follow('query', { parse: () => ({ then }) });
     expect([map.get('query'), then.mock.calls]).toEqual([{ then }, []]);
   });
+});
+
+test('an aborted scan or watch, and a canceled watch, yield nothing more from their buffers', async () => {
+  const { client, text } = setUp();
+  const stop = new AbortController();
+  const { signal } = stop;
+  const [aborted, canceled] = [text.watch('k/', { signal }), text.watch('k/')];
+  await Promise.all([aborted.created, canceled.created]);
+  await client.kv.txn({ success: [op.put('k/1', ''), op.put('k/2', '')] });
+  const scan = text.scan('k/', { signal });
+  for (const reader of [scan, aborted, canceled]) await reader.next();
+  stop.abort(new Error('enough'));
+  canceled.cancel();
+  await expect(scan.next()).rejects.toBe(signal.reason);
+  await expect(aborted.next()).rejects.toBe(signal.reason);
+  expect(await canceled.next()).toEqual({ done: true, value: undefined });
 });

@@ -381,6 +381,7 @@ export class Values<Base> {
       throw new TypeError(`limit must be a non-negative integer, not ${inspect(limit)}`);
     for await (const { kvs } of pagesOf(this.#space, range, call)) {
       for (const kv of kvs) {
+        call.signal?.throwIfAborted();
         let value: Value;
         try {
           value = this.#read<Value>(kv);
@@ -434,7 +435,7 @@ export class Values<Base> {
     checkArgumentCount('watch(prefix, options)', extra);
     const { onInvalid, exact = false, ...rest } = parseStrictOptions('watch', options, watchNames);
     const watcher = this.#space.watch(prefix, { ...rest, prefix: !exact });
-    return new ValueWatcher(watcher, (kv) => this.#read<Value>(kv), onInvalid);
+    return new ValueWatcher(watcher, (kv) => this.#read<Value>(kv), onInvalid, rest.signal);
   }
 
   /**
