@@ -74,11 +74,12 @@ export class CorruptionMonitor {
   async checkBeforeServing(): Promise<void> {
     const { logger } = this.#options.runtime;
     const own = await this.#options.live.state.store.hashKv(0);
-    const peers = await this.#fetchHashes(
+    const fetched = await this.#fetchHashes(
       { revision: own.hashRevision, ofCompaction: false },
       this.#options.config.electionMs * 2,
     );
-    const wrong = differing(own, this.#withoutForks(peers));
+    const peers = this.#withoutForks(fetched);
+    const wrong = differing(own, peers);
     const answers = peers.filter(({ found }) => found !== undefined).length;
     logger.info('compared the KV hash with other members', { revision: own.hashRevision, answers, of: peers.length });
     if (wrong.length === 0) return;
