@@ -42,8 +42,8 @@ import { waitFor } from '../../support/servers/kvd-process.ts';
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'quorate-install-'));
 const simulationExamples = ['outbox.test.mjs', 'crash-recovery.test.mjs', 'lost-update.test.mjs'];
-/** Limits on what `npm install quorate` may add to `node_modules`. */
-const installedMax = { packages: 25, bytes: 30_000_000 };
+/** Limits on what `npm install quorate` may add to `node_modules`. The size of dependencies can change without a commit. */
+const installedMax = { packages: 25, ownBytes: 12_000_000 };
 
 const { downloadCertificates, ...ownEnv } = process.env;
 /** Passes this host's CA certificates to npm, and disables needless registry requests. */
@@ -228,9 +228,9 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
   }, 600_000);
 
   // Runs first, because the programs write their compile cache into the package.
-  test('at most 25 packages and 30 MB are installed', () => {
+  test('at most 25 packages are installed, and quorate itself takes at most 12 MB', () => {
     expect(packagesIn(app).length).toBeLessThanOrEqual(installedMax.packages);
-    expect(sizeOf(join(app, 'node_modules'))).toBeLessThanOrEqual(installedMax.bytes);
+    expect(sizeOf(join(app, 'node_modules', 'quorate'))).toBeLessThanOrEqual(installedMax.ownBytes);
   });
 
   test('npm pack does not rewrite package.json', () => {
