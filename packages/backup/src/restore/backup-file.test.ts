@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { gzipSync } from 'node:zlib';
 import { consistentIndexRow } from '@quorate/apply';
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError } from '@quorate/base';
@@ -82,6 +83,10 @@ describe('backup file of kvd 0.2.0', { timeout: 60_000 }, () => {
     bytes[bytes.length - 1]! ^= 1;
     expect((await rejected(bytes)).message).toMatch(/^expected sha256 [0-9a-f]{64}, got [0-9a-f]{64}: /);
     expect(await read(bytes, true)).toHaveLength(20);
+  });
+
+  test('says to decompress a gzip file', async () => {
+    expect((await rejected(gzipSync(await filled(20)))).message).toContain('decompress the snapshot with gunzip');
   });
 
   test('rejects a missing hash with etcd’s message unless the check is skipped', async () => {

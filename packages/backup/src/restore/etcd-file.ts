@@ -24,8 +24,13 @@ export interface RowSink {
  */
 export type FileFormat = 'etcd' | 'store' | 'stream';
 
+const gzipMagic: readonly number[] = [0x1f, 0x8b, 0x08];
+
 export async function formatOf(file: DiskFile): Promise<FileFormat> {
-  if (isBoltFile(await file.read(0, 64))) return 'etcd';
+  const start = await file.read(0, 64);
+  if (isBoltFile(start)) return 'etcd';
+  if (gzipMagic.every((byte, i) => start[i] === byte))
+    throw new BackupError(`${file.path} is compressed with gzip; decompress the snapshot with gunzip first`);
   return (await isLmdbFile(file)) ? 'store' : 'stream';
 }
 
