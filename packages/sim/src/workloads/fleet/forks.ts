@@ -5,6 +5,7 @@
 import type { LiveMap } from '@quorate/client';
 import { standalonePeerUrl, startMember } from '@quorate/formation';
 import { standaloneTransport } from '@quorate/quorate/internal';
+import { StartError } from '@quorate/server';
 import { assertNoViolations } from '../../cluster/sim-cluster.ts';
 import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
 import { Volume } from '../../cluster/volume.ts';
@@ -96,8 +97,7 @@ export async function recoverFromBest(fleet: Fleet): Promise<boolean> {
     fleet.create(survivor.spec);
   } catch (error) {
     // The volume may be a snapshot of a member that was joining or leaving.
-    if (!String(error).includes('cannot force a new cluster') || (await listsOwnMember(survivor.spec.volume)))
-      throw error;
+    if (!(error instanceof StartError) || (await listsOwnMember(survivor.spec.volume))) throw error;
     site.keepOnly(() => false);
     fleet.create({ ...survivor.spec, volume: new Volume() });
   }
