@@ -68,8 +68,6 @@ export class Terminal {
   readonly io: Io;
   /** Progress indicator, or undefined if stderr is not a terminal. */
   readonly progress: ProgressLine | undefined;
-  /** The global flags that select the store to which the command writes, for the commands in hints. */
-  target: object = {};
   #input: AsyncIterator<Uint8Array> | undefined;
   #buffered = '';
   #ended = false;

@@ -1,4 +1,4 @@
-import { kvService, Status } from '@quorate/proto';
+import { kvService, maintenanceService, ResponseHeader, Status } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { noSpaceHint } from './no-space-hint.ts';
 import { FakeCluster } from './testing/fake-io.ts';
@@ -13,6 +13,14 @@ test.each([
     .reject(kvService.methods.put, Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded')
     .run(line, { env });
   expect(stderr.match(/(?<=^ {2}).*(?= (?:get|compaction|defrag|alarm) )/gm)).toEqual(Array(4).fill(kvctl));
+});
+
+test('fills in the current revision', async () => {
+  const { stderr } = await new FakeCluster()
+    .reject(kvService.methods.put, Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded')
+    .respond(maintenanceService.methods.status, { header: ResponseHeader.create({ revision: 42 }) })
+    .run('put a b');
+  expect(stderr).toContain('run:\n  kvctl compaction 42 --physical\n');
 });
 
 test('quotes a data directory, and defragments only that store', () => {

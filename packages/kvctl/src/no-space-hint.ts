@@ -19,16 +19,17 @@ const fields = [
   'user',
 ] as const;
 
-/** Returns the hint for a full store. Its commands address `target`. */
-export function noSpaceHint(target: Partial<Globals>, env: Io['env'] = {}): ByteString {
+/** Returns the hint for a full store. Its commands address `target`, and look up the revision if it is unknown. */
+export function noSpaceHint(target: Partial<Globals>, env: Io['env'] = {}, revision?: number): ByteString {
   const kvctl = commandOf(target, env);
   const defrag = target.dataDir ? 'defrag' : 'defrag --cluster';
   const remedy = target.dataDir
     ? 'tuning.quotaBackendBytes.'
     : '--quota-backend-bytes on the members.\nTo compact automatically, start kvd with --auto-compaction-on-nospace.';
+  const lookup =
+    revision === undefined ? `  ${kvctl} get anything -w json              # note "revision" in the header\n` : '';
   return `Hint: the store has reached its quota. To discard its history and resume writes, run:
-  ${kvctl} get anything -w json              # note "revision" in the header
-  ${kvctl} compaction <revision> --physical
+${lookup}  ${kvctl} compaction ${revision ?? '<revision>'} --physical
   ${kvctl} ${defrag}
   ${kvctl} alarm disarm
 If it is still full, delete keys and repeat, or raise ${remedy}

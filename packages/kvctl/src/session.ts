@@ -30,6 +30,8 @@ export interface Session {
    * ExitError.
    */
   readonly open: (instead?: Partial<Globals>) => Client;
+  /** Like `open`, for a command that writes to another cluster. The hint for a full store then addresses that one. */
+  readonly openDestination: (instead: Partial<Globals>) => Client;
 }
 
 const dataDirHint = 'Hint: KVCTL_DATA_DIR names this directory. To use endpoints, unset it or pass --endpoints.\n';
@@ -76,8 +78,8 @@ interface SessionOptions {
 export async function withSession(options: SessionOptions, body: (session: Session) => Promise<void>): Promise<void> {
   const globals = readGlobals(options.line, options.terminal);
   const dataDir = options.dataDir ?? (await selectedDataDir(globals, options));
-  options.terminal.target = dataDir === '' ? { ...globals, dataDir } : { dataDir };
-  if (dataDir === '') return runSession(await withDiscovered(globals, options.terminal), options, body);
+  const resolved = { ...options, target: dataDir === '' ? { ...globals, dataDir } : { dataDir } };
+  if (dataDir === '') return runSession(await withDiscovered(globals, options.terminal), resolved, body);
   const { SocketPath } = await import('@quorate/runtime');
   const socket = new SocketPath(toText(dataDir));
   try {
@@ -87,7 +89,7 @@ export async function withSession(options: SessionOptions, body: (session: Sessi
     }
     const anonymous = { user: '', password: '', authJwtToken: '', cert: '', key: '', cacert: '', discoverySrv: '' };
     const endpoints = [fromText(`unix://${socket.address}`)];
-    await runSession({ ...globals, ...anonymous, endpoints, insecureTransport: true }, options, body);
+    await runSession({ ...globals, ...anonymous, endpoints, insecureTransport: true }, resolved, body);
   } finally {
     socket.close();
   }
@@ -121,7 +123,7 @@ async function selectedDataDir(
 
 async function runSession(
   given: Globals,
-  { terminal, waits = false, logsIn = true }: SessionOptions,
+  { terminal, waits = false, logsIn = true, target }: SessionOptions & { readonly target: Partial<Globals> },
   body: (session: Session) => Promise<void>,
 ): Promise<void> {
   const format = new Format(given.writeOut, terminal, { hex: given.hex });
@@ -138,11 +140,23 @@ async function runSession(
     return client;
   };
   const client = open();
+  let destination = { client, target };
+  const openDestination = (instead: Partial<Globals>): Client => {
+    destination = { client: open(instead), target: instead };
+    return destination.client;
+  };
   const call = { timeoutMs: globals.commandTimeout };
   const longCall = globals.hasCommandTimeout ? call : {};
   try {
     if (logsIn) await logIn(client, { terminal, limits: waits ? {} : call });
-    await body({ client, format, call, longCall, globals, terminal, tls: options.tls, open });
+    await body({ client, format, call, longCall, globals, terminal, tls: options.tls, open, openDestination });
+  } catch (error) {
+    const cause = error instanceof ExitError ? error.cause : error;
+    if (cause instanceof KvError && cause.code === 'noSpace') {
+      const status = await destination.client.maintenance.status(undefined, call).catch(() => undefined);
+      terminal.err(noSpaceHint(destination.target, terminal.io.env, status?.header?.revision));
+    }
+    throw error;
   } finally {
     for (const one of clients) one.close();
   }
@@ -167,12 +181,8 @@ export function chosenFormat({ terminal, line }: { terminal: Terminal; line: Com
   return new Format(globals.writeOut, terminal, { hex: globals.hex });
 }
 
-/**
- * Prints what etcd's error text leaves out: the remedy for a full store, or the connection error
- * behind "context deadline exceeded".
- */
+/** Prints the connection error behind "context deadline exceeded", which etcd's error text leaves out. */
 export function explain(terminal: Terminal, error: unknown): void {
-  if (error instanceof KvError && error.code === 'noSpace') terminal.err(noSpaceHint(terminal.target, terminal.io.env));
   const cause = error instanceof RpcError ? error.cause : undefined;
   if (!(cause instanceof RpcError)) return;
   terminal.err(`Warning: endpoint ${fromText(cause.endpoint)}: ${printable(cause.details)}\n`);
@@ -193,7 +203,9 @@ export async function orFail<T>(
     if (error instanceof ExitError) throw error;
     explain(terminal, error);
     const reason = fromText(errorText(error));
-    throw new ExitError(code, doing === undefined ? reason : `failed to ${doing} (${reason})`);
+    const exit = new ExitError(code, doing === undefined ? reason : `failed to ${doing} (${reason})`);
+    exit.cause = error;
+    throw exit;
   }
 }
 

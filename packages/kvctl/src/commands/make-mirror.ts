@@ -92,8 +92,7 @@ async function mirror(
     cacert: flags.destCacert,
     insecureTransport: flags.destInsecureTransport,
   };
-  terminal.target = connection;
-  const target = session.open(connection);
+  const target = session.openDestination(connection);
   const from = toBytes(flags.prefix);
   const to = toBytes(prefix);
   const there = (key: Buffer): Buffer => Buffer.concat([to, key.subarray(from.length)]);
