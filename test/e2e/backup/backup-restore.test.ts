@@ -216,7 +216,7 @@ describe('a restore', () => {
 });
 
 describe('a save', () => {
-  test('never overwrites a file, and requires a single endpoint', async () => {
+  test('overwrites a file only on request, and requires a single endpoint', async () => {
     const copy = join(directory, 'copy.db');
     copyFileSync(byKvctl.file, copy);
     const cluster = await KvdCluster.start(1);
@@ -224,9 +224,14 @@ describe('a save', () => {
     const [endpoint] = cluster.endpoints as [string];
     expect(await runKvctlHere({ args: ['snapshot', 'save', copy] }, endpoint)).toMatchObject({
       code: 5,
-      stderr: `Error: ${copy} already exists and is not overwritten\n`,
+      stderr: `Error: ${copy} already exists and is not overwritten; to replace it, pass --overwrite\n`,
     });
     expect(readFileSync(copy).equals(readFileSync(byKvctl.file))).toBe(true);
+    expect(await runKvctlHere({ args: ['snapshot', 'save', '--overwrite', copy] }, endpoint)).toMatchObject({
+      code: 0,
+    });
+    const { stdout: status } = await runKvctlHere({ args: ['snapshot', 'status', copy, '-w', 'json'] }, endpoint);
+    expect(JSON.parse(status).revision).toBeLessThanOrEqual(1);
     expect(await runKvctlHere({ args: ['snapshot', 'save', 'x'] }, `${endpoint},127.0.0.1:1`)).toMatchObject({
       code: 5,
       stderr: `Error: snapshot must be requested to one selected node, not multiple [${endpoint} 127.0.0.1:1]\n`,

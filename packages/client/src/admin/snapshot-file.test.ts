@@ -85,6 +85,26 @@ describe('saveSnapshot', { timeout: 60_000 }, () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
+  test.each([
+    { old: '', overwrite: false },
+    { old: 'older', overwrite: true },
+  ])('replaces a file only with a verified snapshot: %o', async ({ old, overwrite }) => {
+    writeFileSync(path, old);
+    await expect(saveSnapshot(path, () => stream(content, sha256(whole)), { overwrite })).rejects.toThrow('corrupted');
+    expect(readFileSync(path, 'utf8')).toBe(old);
+    await saveSnapshot(path, () => stream(content, sha256(content)), { overwrite });
+    expect([readdirSync(directory), readFileSync(path)]).toEqual([['backup.db'], whole]);
+  });
+
+  test('fails if it cannot replace the destination', async () => {
+    const save = (to: string) => saveSnapshot(to, () => stream(content, sha256(content)), { overwrite: true });
+    await expect(save(directory)).rejects.toThrow('is not a regular file');
+    writeFileSync(path, 'older');
+    refuse('EBUSY', 'rename');
+    await expect(save(path)).rejects.toThrow(`could not replace ${path} (EBUSY); see ${path}.part`);
+    expect([readFileSync(path, 'utf8'), readFileSync(`${path}.part`)]).toEqual(['older', whole]);
+  });
+
   test('rejects an existing path before starting the download', async () => {
     writeFileSync(path, 'older');
     const asked = (): never => expect.unreachable('asked for');

@@ -1,8 +1,9 @@
 /**
  * Saves a snapshot to a file atomically. It is written as `NAME.part`, and gets its final name only
- * when it is durable and matches its SHA-256. Existing files are never overwritten, and a complete
- * snapshot is never deleted, even if a later file operation fails.
+ * when it is durable and matches its SHA-256. A file with data is replaced only on request, and a
+ * complete snapshot is never deleted, even if a later file operation fails.
  */
+import type { Stats } from 'node:fs';
 import { type FileHandle, link, lstat, open, rename, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { isSyncUnsupported } from '@quorate/base';
@@ -22,16 +23,30 @@ export interface SavedSnapshot extends ReceivedSnapshot {
   readonly path: string;
 }
 
+export interface SaveOptions {
+  /** Whether to replace a regular file that has data. An empty one, as from `mktemp`, is always replaced. */
+  readonly overwrite?: boolean;
+  /** Receives the number of bytes written so far. */
+  readonly onBytes?: (sizeBytes: number) => void;
+}
+
+/** The destination is a file with data, which `overwrite` would replace. */
+export class SnapshotExistsError extends Error {}
+
 /**
- * Writes the snapshot from `fetch` to `path`, reporting progress to `onBytes`. If it cannot be
- * written or is incomplete, rejects and tries to delete the partial file.
+ * Writes the snapshot from `fetch` to `path`. If it cannot be written or is incomplete, rejects and
+ * tries to delete the partial file.
  */
 export async function saveSnapshot(
   path: string,
   fetch: () => AsyncIterable<SnapshotResponse>,
-  onBytes?: (sizeBytes: number) => void,
+  { overwrite = false, onBytes }: SaveOptions = {},
 ): Promise<SavedSnapshot> {
-  if (await exists(path)) throw new Error(`${path} already exists and is not overwritten`);
+  const existing = await statsOf(path);
+  if (existing !== undefined && !isReplaceable(existing, overwrite)) {
+    if (!existing.isFile()) throw new Error(`${path} already exists and is not a regular file`);
+    throw new SnapshotExistsError(`${path} already exists and is not overwritten`);
+  }
   const part = `${path}.part`;
   const file = await openPart(part);
   let received: ReceivedSnapshot;
@@ -44,7 +59,7 @@ export async function saveSnapshot(
     await unlink(part).catch(() => {});
     throw error;
   }
-  const isNamed = await giveName(part, path);
+  const isNamed = await giveName(part, path, overwrite);
   // The file is complete even if its directory cannot be opened or synced.
   await syncPath(dirname(path)).catch(() => {});
   return { ...received, path: isNamed ? path : part };
@@ -88,17 +103,22 @@ export async function receiveSnapshot(
  * Gives a complete file its final name. It uses a hard link, because a rename would replace a file
  * created in the meantime. Without hard links (SMB, exFAT, many FUSE file systems), it checks and
  * then renames. Resolves with false if the file keeps its temporary name, and rejects if the final
- * name is taken.
+ * name is taken by a file that cannot be replaced.
  */
-async function giveName(part: string, path: string): Promise<boolean> {
+async function giveName(part: string, path: string, overwrite: boolean): Promise<boolean> {
   try {
     await link(part, path);
   } catch {
-    if (await exists(path))
+    const existing = await statsOf(path);
+    if (existing !== undefined && !isReplaceable(existing, overwrite))
       throw new Error(`${path} was created during the download and is not overwritten; see ${part}`);
     return rename(part, path).then(
       () => true,
-      () => false,
+      (cause: Error) => {
+        if (existing === undefined) return false;
+        // The caller would otherwise take the old file for the new snapshot.
+        throw new Error(`could not replace ${path} (${cause.message}); see ${part}`, { cause });
+      },
     );
   }
   // If files cannot be deleted, the temporary name remains too.
@@ -123,12 +143,15 @@ async function writeAll(file: FileHandle, bytes: Buffer, position: number): Prom
   }
 }
 
-async function exists(path: string): Promise<boolean> {
+function isReplaceable(existing: Stats, overwrite: boolean): boolean {
+  return existing.isFile() && (overwrite || existing.size === 0);
+}
+
+async function statsOf(path: string): Promise<Stats | undefined> {
   try {
-    await lstat(path);
-    return true;
+    return await lstat(path);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false;
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw error;
   }
 }

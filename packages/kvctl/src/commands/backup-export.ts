@@ -23,7 +23,7 @@ export const exportCommand: Command = command({
     const path = directoryOf(directory === undefined ? [] : [directory], 'export');
     await withSelectedState(terminal, { path, selector: selectorOf({ flags, line }) }, async (selected) => {
       const { state } = selected;
-      const saved = await writeSnapshotTo(terminal, toText(file), () => responsesOf(state));
+      const saved = await writeSnapshotTo(terminal, { path: toText(file) }, () => responsesOf(state));
       const summary = `${stateSummary(selected)}\n`;
       if (saved === undefined) terminal.err(summary);
       else terminal.out(`Revision ${state.revision} saved at ${fromText(saved.path)}\n${summary}`);

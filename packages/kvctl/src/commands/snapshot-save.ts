@@ -2,10 +2,11 @@
  * `snapshot save`: downloads an etcd-compatible snapshot from one member to a file or standard
  * output.
  */
-import { receiveSnapshot, type SavedSnapshot, saveSnapshot } from '@quorate/client/internal';
+import { receiveSnapshot, type SavedSnapshot, SnapshotExistsError, saveSnapshot } from '@quorate/client/internal';
 import type { SnapshotResponse } from '@quorate/proto';
 import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
+import { booleanFlag } from '../flags.ts';
 import { untilInterrupted } from '../interrupt.ts';
 import type { Terminal } from '../io.ts';
 import { orFail, type Session, withSession } from '../session.ts';
@@ -21,19 +22,20 @@ export const saveCommand: Command = command({
   isLong: true,
   usage: '<filename>',
   summary: 'Downloads a snapshot from one member',
-  more: `There is no timeout unless --command-timeout is set. Never overwrites an existing file. With - as
-the filename, writes to standard output; the snapshot is complete only if the exit code is 0.
+  more: `There is no timeout unless --command-timeout is set. With - as the filename, writes to standard
+output; the snapshot is complete only if the exit code is 0.
 `,
-  run: async ({ args, line, terminal }) => {
+  flags: { overwrite: booleanFlag({ help: 'replace an existing file, once the new snapshot is verified' }) },
+  run: async ({ args, flags, line, terminal }) => {
     const path = oneFile(args, 'snapshot save expects one argument');
     // All failures use the same exit code, including failed authentication.
     await withSession({ terminal, line, logsIn: false }, (session) =>
-      orFail(session, save(session, path), { code: Exit.interrupted }),
+      orFail(session, save(session, path, flags.overwrite), { code: Exit.interrupted }),
     );
   },
 });
 
-async function save({ client, call, longCall, terminal }: Session, path: string): Promise<void> {
+async function save({ client, call, longCall, terminal }: Session, path: string, overwrite: boolean): Promise<void> {
   const [endpoint, ...more] = client.endpoints;
   if (endpoint === undefined || more.length > 0) {
     const list = fromText(client.endpoints.join(' '));
@@ -43,7 +45,10 @@ async function save({ client, call, longCall, terminal }: Session, path: string)
   await client.maintenance.status(endpoint, call);
   await untilInterrupted(terminal, async (signal) => {
     const fetch = (): AsyncIterable<SnapshotResponse> => client.maintenance.snapshot({ ...longCall, endpoint, signal });
-    const saved = await writeSnapshotTo(terminal, path, fetch);
+    const saved = await writeSnapshotTo(terminal, { path, overwrite }, fetch).catch((error: unknown) => {
+      if (!(error instanceof SnapshotExistsError)) throw error;
+      throw new ExitError(Exit.interrupted, `${fromText(error.message)}; to replace it, pass --overwrite`);
+    });
     if (saved !== undefined) printSaved(terminal, path, saved);
   });
 }
@@ -55,11 +60,11 @@ async function save({ client, call, longCall, terminal }: Session, path: string)
  */
 export async function writeSnapshotTo(
   terminal: Terminal,
-  path: string,
+  { path, overwrite = false }: { readonly path: string; readonly overwrite?: boolean },
   fetch: () => AsyncIterable<SnapshotResponse>,
 ): Promise<SavedSnapshot | undefined> {
   const onBytes = (sizeBytes: number): void => terminal.progress?.update(formatSize(sizeBytes));
-  if (!outputNames.includes(path)) return saveSnapshot(path, fetch, onBytes);
+  if (!outputNames.includes(path)) return saveSnapshot(path, fetch, { overwrite, onBytes });
   if (terminal.io.stdout.isTTY === true) {
     throw new ExitError(Exit.badArgs, 'cannot write a backup to a terminal: redirect the output, or specify a file');
   }
