@@ -527,7 +527,10 @@ export class FleetReplica implements Replica, ReportedCluster {
     const { signal } = this.#closed;
     const timeoutMs = requestTimeoutMs(this.#options.config);
     const request = RangeRequest.encode(RangeRequest.create({ key: Buffer.from([0]), keysOnly: true }));
-    await this.channel.connect(timeoutMs, signal);
+    // A dial timeout excludes DNS lookups, but a health check must respond in time.
+    const expiry = new Deferred<void>();
+    const timer = this.#options.clock.after(timeoutMs, () => expiry.reject(new KvError('timeout')));
+    await Promise.race([this.channel.connect(timeoutMs, signal), expiry.promise]).finally(() => timer.cancel());
     await this.channel.unary(kvService.methods.range.path, request, { timeoutMs, signal, metadata: {} });
   }
 

@@ -170,6 +170,8 @@ export async function sendReport(
   clusterId: bigint,
   signal: AbortSignal,
 ): Promise<PeerSeatResponse> {
+  // The deadline of the call would include the DNS lookup.
+  if (!channel.isConnected) await channel.connect(timeoutMs, signal);
   const attempt = { timeoutMs, signal, metadata: { [clusterIdHeader]: formatId(clusterId) } };
   const { path } = services.peer.methods.seat;
   return PeerSeatResponse.decode(await channel.unary(path, PeerSeatRequest.encode(request), attempt));

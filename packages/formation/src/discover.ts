@@ -219,7 +219,9 @@ export class Discovery<Outcome = never> {
     if (client !== undefined) {
       const cluster = `${client.own!.name} belongs to cluster ${formatId(client.clusterId)}`;
       this.waitFor(
-        [`${cluster}, but none of its voters is reachable`, ...this.describeVoters(), ...blockers].join('; '),
+        [`${cluster}, but ${this.names.join} leads to none of its voters`, ...this.describeVoters(), ...blockers].join(
+          '; ',
+        ),
       );
       return undefined;
     }

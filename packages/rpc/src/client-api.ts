@@ -46,7 +46,7 @@ export interface ConnectOptions {
    * within another `timeoutMs`.
    */
   readonly keepalive: { readonly intervalMs: number; readonly timeoutMs: number };
-  /** Time allowed for connecting and receiving the server preface. */
+  /** Time allowed for connecting and receiving the server preface. It starts after the DNS lookup. */
   readonly connectTimeoutMs: number;
   /**
    * If set, a connection without calls sends no pings, which servers forbid, and does not keep the
@@ -133,6 +133,11 @@ export interface RpcConnection {
    * Whether new calls are rejected, because the connection failed, was closed or received GOAWAY.
    */
   readonly isClosed: boolean;
+  /**
+   * Set during the DNS lookup, and resolves when that has succeeded or the connection has closed. A deadline
+   * that gives up on the address must start after it, or a slow name server would fail every attempt.
+   */
+  readonly pendingLookup?: Promise<void> | undefined;
   /**
    * Opens a call of any type to `path`. If the connection is closed, the call fails asynchronously
    * with UNAVAILABLE. Calls beyond the server's concurrency limit are queued.

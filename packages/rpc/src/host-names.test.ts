@@ -1,3 +1,4 @@
+import { ManualClock } from '@quorate/base/testing';
 import { describe, expect, test } from 'vitest';
 import { HostNames, type NameSources } from './host-names.ts';
 import { addressesInHosts, candidateNames, readResolverFile, sortAddresses } from './name-files.ts';
@@ -6,6 +7,8 @@ const files: Readonly<Record<string, string>> = {
   '/etc/hosts': '127.0.0.1 localhost\n10.0.0.7\tkvm1.example KVM1 # the first\nfd00::7 kvm1\n',
   '/etc/resolv.conf': 'nameserver 10.0.0.53\nsearch store.svc example.\noptions timeout:1 ndots:2\n',
 };
+
+const clock = new ManualClock();
 
 function failure(code: string): () => Promise<never> {
   return () => Promise.reject(Object.assign(new Error(`query ${code}`), { code }));
@@ -32,7 +35,7 @@ function names(
   } as unknown as NameSources['resolver'];
   const system: NameSources['system'] = async (name) =>
     name === 'printer.local' ? [{ address: '10.0.0.9', family: 4 }] : failure('ENOTFOUND')();
-  return { asked, found: new HostNames({ resolver, system, readFile: async (path) => files[path]! }) };
+  return { asked, found: new HostNames({ clock, resolver, system, readFile: async (path) => files[path]! }) };
 }
 
 describe('hostname resolution', () => {
@@ -40,6 +43,25 @@ describe('hostname resolution', () => {
     const { asked, found } = names({});
     expect((await found.addresses('kvm1')).map(({ address }) => address)).toEqual(['10.0.0.7', 'fd00::7']);
     expect(asked).toEqual([]);
+  });
+
+  test.each([
+    ['a fast response', 10, ['10.0.0.8'], 2],
+    ['a slow response', 2_500, ['10.0.0.8'], 1],
+    ['a timeout', 7_500, 'ETIMEOUT', 1],
+    ['a canceled lookup', 2_500, 'ECANCELLED', 2],
+  ])('reuses only a slow outcome, and only for a second: %s', async (_name, delayMs, entry, queries) => {
+    const { asked, found } = names({ 'kvd.slow.example': entry });
+    const lookUp = (ms: number): Promise<unknown> => {
+      const outcome = found.addresses('kvd.slow.example').catch(String);
+      clock.advance(ms);
+      return outcome;
+    };
+    expect(await lookUp(delayMs)).toEqual(await lookUp(0));
+    expect(asked).toHaveLength(queries);
+    clock.advance(1_000);
+    await lookUp(0);
+    expect(asked).toHaveLength(queries + 1);
   });
 
   test('tries the search domains in order for a short name', async () => {

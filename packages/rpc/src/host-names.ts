@@ -9,6 +9,8 @@ import { Resolver } from 'node:dns/promises';
 import { readFileSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
 import { hostname, networkInterfaces, platform } from 'node:os';
+import type { Clock } from '@quorate/base';
+import { nodeClock } from '@quorate/base/node';
 import {
   addressesInHosts,
   candidateNames,
@@ -25,10 +27,19 @@ export interface NameSources {
   readonly readFile: (path: string) => Promise<string>;
   /** Resolves a name with the system resolver. */
   readonly system: (name: string) => Promise<readonly HostAddress[]>;
+  readonly clock: Pick<Clock, 'nowMs'>;
 }
 
 /** Timeout of the first DNS query, which is retried once. */
 const queryTimeoutMs = 2_500;
+/** Time that a connection waits for its whole lookup, which can span several name servers and search domains. */
+export const lookupTimeoutMs = 20_000;
+
+/** A lookup that takes this long is slow, and its outcome is reused for this long. */
+const slowLookupMs = 1_000;
+/** A poll resolves a name and then dials it, and must not wait twice. Lookups at normal speed are never cached. */
+const slowLookups = new Map<string, { readonly endedMs: number; readonly outcome: Promise<readonly HostAddress[]> }>();
+
 /** Returns the error message for a DNS timeout. */
 export function dnsTimeoutMessage(name: string): string {
   return `lookup ${name}: the DNS server did not respond`;
@@ -49,6 +60,7 @@ export class HostNames {
       // The files are small, and a reconnect must not wait for libuv's pool, which may be full.
       readFile: sources.readFile ?? (async (path) => readFileSync(path, 'utf8')),
       system: sources.system ?? systemAddresses,
+      clock: sources.clock ?? nodeClock,
     };
   }
 
@@ -68,7 +80,22 @@ export class HostNames {
   };
 
   /** Returns at least one address, in order of preference. Errors include the hostname. */
-  async addresses(name: string): Promise<readonly HostAddress[]> {
+  addresses(name: string): Promise<readonly HostAddress[]> {
+    const { clock } = this.#sources;
+    const startedMs = clock.nowMs();
+    for (const [key, { endedMs }] of slowLookups) if (startedMs - endedMs >= slowLookupMs) slowLookups.delete(key);
+    const outcome = slowLookups.get(name)?.outcome ?? this.#resolve(name);
+    const keepIfSlow = (): void => {
+      const endedMs = clock.nowMs();
+      if (endedMs - startedMs >= slowLookupMs) slowLookups.set(name, { endedMs, outcome });
+    };
+    outcome.then(keepIfSlow, ({ code }: NodeJS.ErrnoException) => {
+      if (code !== 'ECANCELLED') keepIfSlow();
+    });
+    return outcome;
+  }
+
+  async #resolve(name: string): Promise<readonly HostAddress[]> {
     if (isIP(name) !== 0) return [{ address: name, family: isIP(name) }];
     // On other platforms, only the system knows the per-domain or per-network DNS servers.
     if (platform() !== 'linux') return this.#sources.system(name);

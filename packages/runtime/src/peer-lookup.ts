@@ -1,5 +1,5 @@
 /**
- * Resolves `--join` addresses (`host`, `host:port` or a URL) to peer URLs, without caching. A name
+ * Resolves `--join` addresses (`host`, `host:port` or a URL) to the current peer URLs. A name
  * with several addresses, such as a Kubernetes headless service, represents several members.
  */
 import { hostname } from 'node:os';

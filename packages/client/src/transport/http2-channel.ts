@@ -3,7 +3,7 @@
  * members use. Its errors have the same statuses and messages as those of grpc-js, for
  * compatibility.
  */
-import type { Clock } from '@quorate/base';
+import type { Clock, Timer } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import type { CallEnd, CallListener, ConnectOptions, RpcCall, RpcConnection, RpcStatus } from '@quorate/rpc/client';
 import { deadlineError, dialTimeout, endedByMember, RpcError } from '../common/errors.ts';
@@ -15,7 +15,7 @@ import { ReadAhead } from './read-ahead.ts';
 export type ConnectionEvents = Required<Pick<ConnectOptions, 'keepalive' | 'onReady' | 'onClosed' | 'onTooManyPings'>>;
 
 /** The part of a connection that the channel uses. */
-export type ChannelConnection = Pick<RpcConnection, 'open' | 'openWithRequest' | 'finish' | 'close'>;
+export type ChannelConnection = Pick<RpcConnection, 'open' | 'openWithRequest' | 'finish' | 'close' | 'pendingLookup'>;
 
 export interface Http2ChannelOptions {
   readonly clock: Clock;
@@ -55,6 +55,11 @@ export class Http2Channel implements Channel {
   }
 
   connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
+    return this.#connect(timeoutMs, 'after the lookup', signal);
+  }
+
+  /** A dial timeout starts after the DNS lookup, whereas the deadline of a call includes it. */
+  #connect(timeoutMs: number, starts: 'now' | 'after the lookup', signal: AbortSignal | undefined): Promise<void> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
       if (this.#isReady || this.#isClosed) {
@@ -62,8 +67,9 @@ export class Http2Channel implements Channel {
         return;
       }
       if (this.#connection === undefined) this.#dial();
+      let timer: Timer | undefined;
       const settle = (outcome: () => void) => (): void => {
-        timer.cancel();
+        timer?.cancel();
         signal?.removeEventListener('abort', abort);
         this.#wakers.delete(wake);
         outcome();
@@ -71,9 +77,14 @@ export class Http2Channel implements Channel {
       const wake = settle(resolve);
       const abort = settle(() => reject(signal?.reason));
       const expire = settle(() => reject(dialTimeout(this.#endpoint.text, timeoutMs)));
-      const timer = this.#parts.clock.after(timeoutMs, expire);
+      const startTimer = (): void => {
+        if (this.#wakers.has(wake)) timer = this.#parts.clock.after(timeoutMs, expire);
+      };
       signal?.addEventListener('abort', abort);
       this.#wakers.add(wake);
+      const lookup = this.#connection?.pendingLookup;
+      if (starts === 'now' || lookup === undefined) startTimer();
+      else void lookup.then(startTimer);
     });
   }
 
@@ -156,7 +167,7 @@ export class Http2Channel implements Channel {
     const beganMs = this.#parts.clock.nowMs();
     if (beganMs - this.#refusedAtMs > refusedMs) {
       try {
-        await this.connect(timeoutMs ?? Number.POSITIVE_INFINITY, signal);
+        await this.#connect(timeoutMs ?? Number.POSITIVE_INFINITY, 'now', signal);
       } catch (error) {
         throw error instanceof RpcError ? deadlineError({ endpoint, sent: false, cause: error }) : error;
       }

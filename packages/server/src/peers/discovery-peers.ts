@@ -21,6 +21,7 @@ export function discoveryPeers(server: PeerServer, options: DiscoveryPeersOption
       const { version, program } = options;
       const hello = Hello.create({ clusterId, to: memberId, incarnation, version, program });
       try {
+        await connection.pendingLookup;
         const request = PeerJoinRequest.encode(PeerJoinRequest.create({ ...query, hello }));
         return PeerJoinResponse.decode(await connection.unary(services.peer.methods.join.path, request, timeoutMs));
       } finally {

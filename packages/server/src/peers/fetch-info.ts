@@ -13,7 +13,7 @@ interface FetchOptions extends PeerDependencies {
 }
 
 /**
- * Rejects if the peer does not respond within `timeoutMs`, or immediately if its port is closed.
+ * Rejects if the peer does not respond within `timeoutMs` of the DNS lookup, or immediately if its port is closed.
  */
 export async function fetchInfo(url: string, options: FetchOptions): Promise<RemoteInfo> {
   const response = await probe(url, options);
@@ -25,6 +25,7 @@ export async function fetchInfo(url: string, options: FetchOptions): Promise<Rem
 export async function probe(url: string, options: FetchOptions): Promise<DiscoveryResponse> {
   const connection = connectPeer(url, options);
   try {
+    await connection.pendingLookup;
     const { path } = services.peer.methods.info;
     const { program, formingUrls = [], timeoutMs } = options;
     const request = InfoRequest.create({ hello: Hello.create({ program }), formingUrls: [...formingUrls] });

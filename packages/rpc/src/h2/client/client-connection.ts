@@ -15,7 +15,7 @@ import type {
   RpcConnection,
 } from '../../client-api.ts';
 import { type RpcStatus, StatusError } from '../../error-status.ts';
-import { dnsTimeoutMessage } from '../../host-names.ts';
+import { dnsTimeoutMessage, lookupTimeoutMs } from '../../host-names.ts';
 import { type H2Limits, h2Limits } from '../connection-limits.ts';
 import { ControlFrames } from '../control-writer.ts';
 import { Decompressor } from '../decompressor.ts';
@@ -57,13 +57,14 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   lastStreamId = 0;
   /** Once set, incoming frames are ignored. */
   closed = false;
+  pendingLookup: Promise<void> | undefined = undefined;
   private readonly socket: Socket;
   private readonly writer: SocketWriter;
   private readonly reader = new FrameReader(frameBytesDefault);
   private readonly frames: ClientFrames;
   private readonly headers: RequestHeaders;
   private readonly keepalive: Keepalive;
-  private readonly handshake: Timer;
+  private handshake: Timer;
   /**
    * Calls queued behind the server's concurrency limit, in order. A Set, because thousands may be
    * removed at once.
@@ -107,18 +108,12 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       {
         sendPing: () => this.ping(),
         keepaliveFailed: () => this.fail('keepalive ping timed out'),
-        isAsleep: () => sleepsWhenIdle && this.streams.count === 0,
+        isAsleep: () => this.pendingLookup !== undefined || (sleepsWhenIdle && this.streams.count === 0),
       },
     );
     this.frames = new ClientFrames(this);
     this.headers = new RequestHeaders(options);
-    let isFound = port === 0 || isIP(host) !== 0;
-    socket.once('lookup', () => {
-      isFound = true;
-    });
-    this.handshake = clock.after(options.connectTimeoutMs, () => {
-      this.fail(isFound ? 'connection timed out' : dnsTimeoutMessage(host));
-    });
+    this.handshake = port === 0 || isIP(host) !== 0 ? this.limitHandshake() : this.limitLookup();
     readSocket(socket, (chunk) => this.onData(chunk));
     socket.resume();
     socket.on('error', (error: NodeJS.ErrnoException) => {
@@ -237,6 +232,30 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   // ---- connection lifecycle
+
+  /** Postpones the connect timeout and the keepalive until the host name has resolved. */
+  private limitLookup(): Timer {
+    const { clock, host } = this.options;
+    this.pendingLookup = new Promise((resolve) => {
+      const end = (): void => {
+        this.pendingLookup = undefined;
+        resolve();
+      };
+      this.socket.once('close', end).once('lookup', (error) => {
+        if (error || this.closed) return;
+        end();
+        this.handshake.cancel();
+        this.handshake = this.limitHandshake();
+        this.keepalive.onRead(clock.nowMs());
+        this.keepalive.wake();
+      });
+    });
+    return clock.after(lookupTimeoutMs, () => this.fail(dnsTimeoutMessage(host)));
+  }
+
+  private limitHandshake(): Timer {
+    return this.options.clock.after(this.options.connectTimeoutMs, () => this.fail('connection timed out'));
+  }
 
   private start(call: ClientCall, { timeoutMs }: RpcCallOptions, goesFirst = false): RpcCall {
     const { clock } = this.options;

@@ -374,7 +374,7 @@ describe('connection lifecycle', () => {
     expect(await recorded.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'connection timed out' });
   });
 
-  test('names the host if the connect timeout expires during DNS lookup', async () => {
+  test('names the host if the DNS lookup times out', async () => {
     const clock = new ManualClock();
     const connection = connectH2({
       // No connection is attempted, because the timeout expires before the lookup completes.
@@ -384,7 +384,7 @@ describe('connection lifecycle', () => {
     });
     const recorded = new RecordingListener();
     connection.open('/a/b', recorded);
-    clock.advance(1_000);
+    clock.advance(20_000);
     expect((await recorded.ended).message).toBe('lookup localhost: the DNS server did not respond');
   });
 
