@@ -12,14 +12,12 @@ import { ConfChange, ConfChangeType, type Entry, EntryType, type HardState, Memb
 import {
   bumpMemberRevision,
   epochMarker,
-  epochOf,
   firstEpoch,
   type MemberConfig,
   type MemberData,
   type OpenLog,
   pendingEpochEntry,
   type Runtime,
-  servedEpochOf,
   servedMarker,
 } from '@quorate/server';
 
@@ -82,50 +80,22 @@ export function withoutOwnRemoval(entries: readonly Entry[], memberId: MemberId,
   });
 }
 
-/**
- * Notes whether the data of a fleet has a pending recovery, and completes its revision bump. A recovery
- * that has already served is bumped only if `isFirstStartup`, that is, before it has run in a fleet.
- */
-export async function resumeRecovery(
-  data: MemberData,
-  config: MemberConfig,
-  runtime: Runtime,
-  isFirstStartup: boolean,
-): Promise<MemberData> {
+/** Notes whether the data of a fleet has a pending recovery, and completes its revision bump. */
+export async function resumeRecovery(data: MemberData, config: MemberConfig, runtime: Runtime): Promise<MemberData> {
   const { identity, entries } = data;
   const pending = pendingEpochEntry(entries);
-  const served = pending === undefined && isFirstStartup ? unbumpedEpochOf(entries) : undefined;
-  const epoch = pending === undefined ? served : epochOf([ConfChange.decode(pending.data).nodeId]);
   // A learner that is catching up can have the epoch entry of another member.
-  if (epoch === undefined || changesToBeAlone({ ...data, ...identity }).length > 0) return data;
-  // Another epoch entry would make the recovery pending again.
-  if (pending === undefined) return bump(data, servedMarker(epoch), config, runtime);
+  if (pending === undefined || changesToBeAlone({ ...data, ...identity }).length > 0) return data;
   if (pending === entries[0] && entries.length > 1) return { ...data, pendingRecoveryIndex: pending.index };
-  const bumped = await bump(data, epochMarker(epoch), config, runtime);
+  const bumped = await bump(data, pending, config, runtime);
   return { ...bumped, pendingRecoveryIndex: bumped.entries[0]!.index };
 }
 
-/** Returns the epoch of a recovery that still needs its bump, unless a member has been added since. */
-function unbumpedEpochOf(entries: readonly Entry[]): number | undefined {
-  for (let at = entries.length - 1; at >= 0; at--) {
-    if (entries[at]!.type !== EntryType.ENTRY_CONF_CHANGE) continue;
-    const { type, nodeId } = ConfChange.decode(entries[at]!.data);
-    if (type === ConfChangeType.CONF_CHANGE_UPDATE_NODE) continue;
-    if (type !== ConfChangeType.CONF_CHANGE_REMOVE_NODE) return undefined;
-    const epoch = Math.max(epochOf([nodeId]), servedEpochOf([nodeId]));
-    if (epoch !== firstEpoch) return at === 0 && entries.length > 1 ? undefined : epoch;
-  }
-  return undefined;
-}
-
-/** Appends the removal of `marker`, which is the only entry that the compaction keeps, and raises the revision. */
-async function bump(data: MemberData, marker: MemberId, config: MemberConfig, runtime: Runtime): Promise<MemberData> {
+/** Appends `epochEntry` again, as the only entry that the compaction keeps, and raises the revision. */
+async function bump(data: MemberData, epochEntry: Entry, config: MemberConfig, runtime: Runtime): Promise<MemberData> {
   const { wal, entries, hardState } = data;
-  const removal = ConfChange.encode(
-    ConfChange.create({ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: marker }),
-  );
   const index = entries.at(-1)!.index + 1;
-  const last: Entry = { index, term: hardState.term, type: EntryType.ENTRY_CONF_CHANGE, data: removal };
+  const last: Entry = { index, term: hardState.term, type: EntryType.ENTRY_CONF_CHANGE, data: epochEntry.data };
   const log = { entries: [...entries, last], hardState: { ...hardState, commit: index } };
   wal.append(log.hardState, [last]);
   await wal.sync();

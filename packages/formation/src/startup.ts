@@ -66,8 +66,7 @@ export class Startup {
     if (isFixedCluster(config)) await removeSeatFile(runtime.disk);
     const seat = await readSeatFile(runtime.disk, data.identity);
     if (seat === undefined && !isFleet(config)) return data;
-    // A forced recovery empties the member list in the file, and a replica fills it in.
-    return resumeRecovery(data, config, runtime, isFleet(config) && (seat?.members.length ?? 0) === 0);
+    return resumeRecovery(data, config, runtime);
   }
 
   /** Rejects with StartError if a directory without a log must not get a new member. */

@@ -59,7 +59,7 @@ test('a directory without a seat file is bumped when it first starts in a fleet'
     expect(await s.stored(s.start(survivor.spec))).toEqual(['open', bump + 2]);
   }));
 
-test('a directory without a seat file that has accepted a write is bumped once, and does not yield', () =>
+test('a directory without a seat file that has accepted a write keeps its history, and does not yield', () =>
   simulate(3, async (s) => {
     const [survivor, ...others] = await s.bootstrap();
     await s.choose(survivor);
@@ -69,10 +69,9 @@ test('a directory without a seat file that has accepted a write is bumped once, 
 
     const recovered = s.start(survivor.spec);
     await s.sleep(30_000);
-    for (const replica of [recovered, ...others]) expect(await s.stored(replica)).toEqual(['open', bump + 3]);
-    await s.stop(recovered);
-    await survivor.spec.volume.disk.remove('seat');
-    expect(await s.stored(s.start(survivor.spec))).toEqual(['open', bump + 3]);
+    for (const replica of [recovered, ...others]) expect(await s.stored(replica)).toEqual(['open', 3]);
+    const { kvs } = await s.call(recovered, (db) => db.kv.get('order', { revision: 2 }));
+    expect(String(kvs[0]?.value)).toBe('open');
   }));
 
 test('a directory that is forced with the settings of a fixed cluster is not bumped', () =>
