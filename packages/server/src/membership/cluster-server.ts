@@ -38,6 +38,7 @@ import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
 import type { MembershipAutomation } from './automation.ts';
 import { checkLearnerReady } from './cluster-rules.ts';
+import { isEpochRecord } from './epoch.ts';
 import { computeAddedMemberId } from './member-ids.ts';
 import type { CheckedChange, MembershipChanges } from './membership-changes.ts';
 import type { PeerAdmission } from './peer-admission.ts';
@@ -263,7 +264,7 @@ export class ClusterServer {
     let unixSeconds = Math.floor(runtime.clock.wallMs() / 1_000);
     for (;;) {
       const id = computeAddedMemberId(peerUrls, unixSeconds);
-      if (id !== noMember && !members.has(id) && !members.wasRemoved(id)) return id;
+      if (id !== noMember && !isEpochRecord(id) && !members.has(id) && !members.wasRemoved(id)) return id;
       unixSeconds++;
     }
   }

@@ -49,6 +49,11 @@ export function predecessorMarker(clusterId: ClusterId, memberId: MemberId): Mem
   return ((computeClusterId([clusterId, memberId]) >> tagBits) << tagBits) | predecessorTag;
 }
 
+/** Whether the removal of `id` would be taken for a record of an epoch, so that no added member may have it. */
+export function isEpochRecord(id: MemberId): boolean {
+  return epochOf([id]) !== firstEpoch || servedEpochOf([id]) !== firstEpoch;
+}
+
 /** Returns the entry that removes the marker of `epoch`. It has no effect if that was removed before. */
 export function epochEntry(epoch: number, index: number, term: number): Entry {
   const change = ConfChange.create({ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: epochMarker(epoch) });
