@@ -169,7 +169,46 @@ test('a copy sets its data aside only while the original is in a working cluster
   expect(decide(voter, fleet(9n))).toBe('start');
 });
 
-test('kvd starts a single member whatever --initial-cluster lists, as etcd does', () => {
+describe('the directory that a move has left behind', () => {
+  const listedAt = (...peerUrls: string[]): PeerMember[] => [{ ...member(1n), peerUrls }, member(2n), member(3n)];
+  const own = { ...voter, epoch: 3, appliedIndex: 9, lastIndex: 9 };
+  const moved = running({ ...own, members: listedAt(urlOf(5n)), leader: 2n });
+
+  test.each<[string, Partial<FoundReplica>, string]>([
+    ['yields to its member at the new address', {}, 'quarantine'],
+    ['ignores a clone that is not listed', { isListed: false }, 'start'],
+    ['ignores a copy without a leader', { leader: 0n }, 'start'],
+    ['ignores a copy whose cluster has not recorded a move', { members: voter.members }, 'start'],
+    ['ignores a copy that publishes no addresses yet', { members: listedAt() }, 'start'],
+    ['ignores a copy that it has superseded', { epoch: 1 }, 'start'],
+  ])('%s', (_name, changes, expected) => {
+    const found = [{ ...moved, ...changes }];
+    expect(decide(own, fleet(), { running: found })).toBe(expected);
+    expect(decideToContinue(own, fleet(), found, kvdSettingNames).at).toBe(expected);
+  });
+
+  test('keeps running if join lists both sides', () => {
+    const self = running({ ...own, url: urlOf(1n), advertisedUrls: [urlOf(1n)] });
+    expect(decideToContinue(own, fleet(), [self, moved], kvdSettingNames).at).toBe('start');
+  });
+});
+
+test('kvd does not serve a standalone store next to another one in --initial-cluster', () => {
+  const members = standalone.members.map((one) => ({ ...one, incarnation: 99n }));
+  const other = running({ ...standalone, incarnation: 99n, members, leader: 1n });
+  const flags = settings([1n, 2n, 3n]);
+  expect(decide(standalone, flags, { running: [other] })).toMatch(/lead to another cluster.*member add.*--data-dir/);
+  const own = { ...standalone, appliedIndex: 9, lastIndex: 9 };
+  expect(decideToContinue(own, flags, [other], kvdSettingNames).at).toBe('reject');
+});
+
+test('kvd starts a survivor whose flags still name the members that it has removed', () => {
+  const survivor = { ...soleVoter, epoch: 5, removedIds: [2n, 3n] };
+  const old = running({ ...voter, memberId: 2n, incarnation: 12n, leader: 3n, epoch: 1 });
+  expect(decide(survivor, settings([1n, 2n, 3n]), { running: [old] })).toBe('start');
+});
+
+test('kvd starts a single member whose --initial-cluster lists absent peers, as etcd does', () => {
   expect(decide(standalone, settings([1n, 2n, 3n]))).toBe('start');
   expect(decide(standalone, settings([1n, 2n, 3n], { embedded: 'clustered' }))).toMatch(
     /cluster.join and cluster.voters/,

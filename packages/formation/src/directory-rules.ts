@@ -14,6 +14,7 @@ import {
   type Successor,
   unknownEpoch,
 } from '@quorate/server';
+import { trustedMembersOf } from './address-book.ts';
 import { identityMismatch } from './identity-check.ts';
 import {
   canServe,
@@ -127,6 +128,7 @@ export function decideStart(
     checkSettings(directory, settings, names) ??
     checkSuccessors(directory, settings, neighbors.running, names) ??
     checkCopies(directory, settings, neighbors, names) ??
+    checkLeftBehind(directory, settings, neighbors.running, names) ??
     checkRecoveries(directory, settings, neighbors.running) ??
     checkOtherClusters(directory, settings, neighbors, names) ??
     warnOfIgnoredSettings(directory, settings, names)
@@ -145,16 +147,19 @@ export function decideToContinue(
   // This member would have refused to start if the other cluster had been reachable at the time.
   const rival = running.find((member) => isRival(own, member) && canServe(member));
   if (rival !== undefined && isUnexpectedlyAlone(own, settings))
-    return reject(secondClusterText(describeMember(rival), names));
+    return reject(secondClusterText(describeMember(rival), settings, names));
   // Skip peers that are ahead only by entries that this member has in its log but has not applied.
   const comparable = running.filter(
     ({ appliedIndex }) => appliedIndex <= own.appliedIndex || appliedIndex > own.lastIndex,
   );
   // A search also finds the member itself.
   const others = running.filter(({ advertisedUrls }) => advertisedUrls?.join() !== advertisedUrlsOf(settings).join());
+  // If `join` lists both sides of a move, each would take itself for the one that was left behind.
+  const isListed = running.some((one) => one.isListed && !others.includes(one));
   return (
     checkSuccessors(own, settings, comparable, names) ??
     (isFleet(settings) ? checkCopies(own, settings, { ...noNeighbors, running: others }, names) : undefined) ??
+    (isListed ? undefined : checkLeftBehind(own, settings, others, names)) ??
     start
   );
 }
@@ -329,7 +334,24 @@ function checkCopies(
 ): StartDecision | undefined {
   const isTwin = (other: FoundMember): boolean => other.memberId === own.memberId && !isForeign(own, other);
   const twin = running.find(isTwin) ?? starting.find(isTwin);
-  if (twin === undefined || !hasMoved(own, settings)) return undefined;
+  return twin !== undefined && hasMoved(own, settings) ? yieldToTwin(own, twin, settings, names) : undefined;
+}
+
+/** Recognizes the directory at a member's former address: `join` leads to that member, whose cluster has recorded its move. */
+function checkLeftBehind(
+  own: Lineage,
+  settings: StartSettings,
+  running: Neighbors['running'],
+  names: SettingNames,
+): StartDecision | undefined {
+  if (!isFleet(settings)) return undefined;
+  const twin = running
+    .filter((one) => one.memberId === own.memberId && canServe(one) && standingOf(own, one) === 'peer')
+    .find((one) => trustedMembersOf(one).length > 0 && hasMoved(one, settings));
+  return twin && yieldToTwin(own, twin, settings, names);
+}
+
+function yieldToTwin(own: Lineage, twin: FoundMember, settings: StartSettings, names: SettingNames): StartDecision {
   const text = `the data directory is a copy of that of member ${formatId(own.memberId)}, which runs at ${twin.url}`;
   // The copy of a sole voter may have been written to since.
   if (isFleet(settings) && !isSoleVoter(own) && canServe(twin))
@@ -351,7 +373,7 @@ function checkOtherClusters(
     const member = foreign.find((one) => hasRunAlone || canServe(one) || isReconfigured(own, settings));
     const client = others.find(({ clusterId }) => hasRunAlone && clusterId !== 0n && clusterId !== own.clusterId);
     const rival = member === undefined ? client?.own?.peerUrls.join() : describeMember(member);
-    return rival === undefined ? undefined : reject(secondClusterText(rival, names));
+    return rival === undefined ? undefined : reject(secondClusterText(rival, settings, names));
   }
   // A member serves nothing until its cluster has a quorum, so it can report what it finds later.
   if (isFleet(settings)) return undefined;
@@ -382,12 +404,18 @@ const growthAdvice =
   'cluster without it. Then open all replicas with cluster.join and cluster.voters, this one first';
 
 /** Explains why a sole voter does not serve. `rival` describes a replica of the other cluster. */
-function secondClusterText(rival: string, names: SettingNames): string {
+function secondClusterText(rival: string, settings: StartSettings, names: SettingNames): string {
+  const advice =
+    settings.embedded === undefined
+      ? `Check ${names.dataDir}. If it is right, keep the cluster that has your data, and add the other members to it with ` +
+`${names.memberAdd}, each on an empty ${names.dataDir}. ` +
+        'If neither has data, stop all members, and start them with empty directories'
+      : `To join that cluster, move this directory aside and start with an empty ${names.dataDir}. ` +
+        'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
+        'replicas with cluster.join and cluster.voters';
   return (
     `the data directory holds a standalone store or a cluster of one member, but the ${names.settings} lead to another ` +
-    `cluster, at ${rival}. To join that cluster, move this directory aside and start with an empty ${names.dataDir}. ` +
-    'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
-    'replicas with cluster.join and cluster.voters'
+    `cluster, at ${rival}. ${advice}`
   );
 }
 

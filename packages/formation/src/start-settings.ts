@@ -17,14 +17,13 @@ export type StartSettings = Pick<
 
 /**
  * Whether a member can serve alone, although its settings ask for peers. These may bootstrap a
- * cluster without it, and then it must not serve. kvd only warns, as etcd does.
+ * cluster without it, and then it must not serve.
  */
 export function isUnexpectedlyAlone(own: Lineage, settings: StartSettings): boolean {
   if (!isSoleVoter(own)) return false;
   // A pending restore may have been started next to the fleet that it came from, even one with a single seat.
   if (isFleet(settings))
     return isStandalone(own) || own.isRecoveryPending === true || settings.discovery!.fleet!.voters > 1;
-  if (settings.embedded === undefined) return false;
   return isReconfigured(own, settings) || (isStandalone(own) && settings.discovery !== undefined);
 }
 

@@ -304,7 +304,7 @@ describe('a startup with the wrong flags', () => {
       `${own.replace('m9=', 'm1=')},${members.replace('m1=', 'm7=')}`,
     ]);
     expect(moved.log).toMatch(
-      /the data directory belongs to member [0-9a-f]+ of cluster .* give this member its own --data-dir/,
+      /the flags lead to another cluster, at \S+ \(cluster [0-9a-f]+\)\. Check --data-dir/,
     );
     expect(moved).toMatchObject({ code: 1 });
     misplaced.start();
