@@ -67,3 +67,8 @@ test('exits with code 1 and upgrade advice on data from a later version', () => 
   const text = 'written by a later version: a log entry with the unknown field 1100; install a version that knows it';
   expect(facts).toMatchObject({ error: `${text} (index=7)`, index: 7 });
 });
+
+test('logs the advice for corruption once', () => {
+  const { facts } = lastMoments(new CorruptionError('wal', 'crc mismatch', { offset: 8, advice: 'restore' }));
+  expect(facts).toEqual({ offset: 8, error: expect.stringMatching(/crc mismatch.*advice=restore/) });
+});
