@@ -146,7 +146,7 @@ function promise(proposal: BootstrapProposal, former: Promised | undefined): Agr
   const addresses = initialMembers.map(({ name, peerUrls }) => `${name}=${peerUrls.join()}`).join(',');
   return wait(
     `this member already agreed to bootstrap a cluster with ${addresses}: start those members with their data directories. ` +
-      'If that cluster never started, move the data directory of this member aside',
+      'If that cluster never started, move the contents of the data directory aside',
   );
 }
 

@@ -92,7 +92,7 @@ export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
 const start: StartDecision = { at: 'start' };
 const abandonAdvice = 'see "Abandon a recovery, or insist on it" in docs/fleet.md';
 const restoreAdvice =
-  'No data was changed. Move this directory aside, and start the replica again: see "Restore a fleet from a backup" in docs/fleet.md';
+  'No data was changed. Move the contents of this directory aside, and start the replica again: see "Restore a fleet from a backup" in docs/fleet.md';
 
 /** Whether {@link decideStart} depends on the neighbors. Otherwise a restart waits for none. */
 export function dependsOnNeighbors(own: MemberDirectory, settings: StartSettings): boolean {
@@ -410,7 +410,7 @@ function secondClusterText(rival: string, settings: StartSettings, names: Settin
       ? `Check ${names.dataDir}. If it is right, keep the cluster that has your data, and add the other members to it with ` +
 `${names.memberAdd}, each on an empty ${names.dataDir}. ` +
         'If neither has data, stop all members, and start them with empty directories'
-      : `To join that cluster, move this directory aside and start with an empty ${names.dataDir}. ` +
+      : `To join that cluster, move the contents of this directory aside and start with an empty ${names.dataDir}. ` +
         'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
         'replicas with cluster.join and cluster.voters';
   return (

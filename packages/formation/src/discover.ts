@@ -272,7 +272,7 @@ export class Discovery<Outcome = never> {
     if (running.length === 0) {
       this.log.waits(
         'a member is running on a data directory that was missing when the others agreed to bootstrap without it: start it ' +
-          'on its newer directory. If the cluster never started, move the data directories of all members aside',
+          'on its newer directory. If the cluster never started, move the contents of all data directories aside',
       );
       return undefined;
     }

@@ -186,7 +186,7 @@ function parse(text: string): DiscoveryRecord {
     return { incarnation: parseIdOrThrow(incarnation), promised, wasVoter, ...fleet };
   } catch (error) {
     const advice =
-      'it is only used before the first startup completes, so move the data directory aside and start with an empty one';
+      'it is only used before the first startup completes, so move the contents of the data directory aside and start again';
     throw new CorruptionError('data-dir', `the file ${fileName} cannot be read; ${advice}`, { reason: String(error) });
   }
 }

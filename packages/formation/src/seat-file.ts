@@ -76,7 +76,7 @@ export async function removeSeatFile(disk: Disk): Promise<void> {
 function faultOf({ divergence, hasYielded, isSupersededByRestore }: SeatRecord): StoredSeat['fault'] {
   if (divergence !== undefined) return { kind: 'superseded', reason: divergence };
   if (hasYielded !== true && isSupersededByRestore !== true) return undefined;
-  const reason = 'a newer version found that this data must not serve. Move this directory aside';
+  const reason = 'a newer version found that this data must not serve. Move the contents of this directory aside';
   return { kind: 'superseded', reason, isYield: true };
 }
 

@@ -12,8 +12,9 @@ import { runCommand, runKvctl } from '../../support/cli/kvctl.ts';
 import { RawClient } from '../../support/clients/raw-client.ts';
 import { silent } from '../../support/fleet/fleet.ts';
 import { root } from '../../support/root.ts';
-import { KvdCluster, type KvdProcess, kvctlProgram, waitFor } from '../../support/servers/kvd-process.ts';
+import { KvdCluster, type KvdProcess, waitFor } from '../../support/servers/kvd-process.ts';
 import { corruptStore } from '../../support/storage/page-corruption.ts';
+import { recoveryCommands } from '../../support/storage/recovery-commands.ts';
 
 const limitMs = 60_000;
 const needle = 'the needle in both files';
@@ -116,7 +117,7 @@ test.concurrent.for(cases)(
     if (loss === 'nothing') expect(after.memberId).toBe(before.memberId);
     if (loss === 'its ID') expect(after.memberId).not.toBe(before.memberId);
     const setAside = existsSync(`${directory}/set-aside`) ? readdirSync(`${directory}/set-aside`) : [];
-    const paths = ['/db.damaged', '.old/db', ...setAside.map((name) => `/set-aside/${name}/db`)];
+    const paths = ['/db.damaged', '/old/db', ...setAside.map((name) => `/set-aside/${name}/db`)];
     const kept = paths.map((path) => directory + path).filter(existsSync);
     expect(kept).toHaveLength(store === 'missing' ? 0 : 1);
     if (oldStore !== undefined) expect(readFileSync(kept[0]!).equals(oldStore)).toBe(true);
@@ -219,15 +220,10 @@ test.concurrent(
 
 /** Runs the commands in the procedure's section, and returns the flags that it adds to the next startup. */
 async function follow(procedure: string, directory: string): Promise<string[]> {
-  const [, commands] = new RegExp(`### ${procedure}\n\n\`\`\`sh\n([^\`]+)\`\`\``).exec(manual)!;
-  const [script, flags = ''] = commands!.split('kvd <usual flags> ');
-  const kvctl = `kvctl() { "${process.execPath}" "${kvctlProgram}" "$@"; }`;
-  const result = await runCommand('sh', [
-    '-ec',
-    `${kvctl}; cd "${directory}/.."\n${script!.replace(/&&\s*$/, '').replaceAll('DIR', directory)}`,
-  ]);
+  const { script, flags } = recoveryCommands(procedure, directory);
+  const result = await runCommand('sh', ['-ec', `cd "${directory}/.."\n${script}`]);
   if (result.code !== 0) throw new Error(`${procedure} failed: ${result.stderr}`);
-  return flags.match(/\S+/g) ?? [];
+  return flags;
 }
 
 function kvdHost(member: KvdProcess): Host {
