@@ -184,12 +184,10 @@ describe('the directory that a move has left behind', () => {
   ])('%s', (_name, changes, expected) => {
     const found = [{ ...moved, ...changes }];
     expect(decide(own, fleet(), { running: found })).toBe(expected);
-    expect(decideToContinue(own, fleet(), found, kvdSettingNames).at).toBe(expected);
   });
 
-  test('keeps running if join lists both sides', () => {
-    const self = running({ ...own, url: urlOf(1n), advertisedUrls: [urlOf(1n)] });
-    expect(decideToContinue(own, fleet(), [self, moved], kvdSettingNames).at).toBe('start');
+  test('does not stop a running member, which may be the current side', () => {
+    expect(decideToContinue(own, fleet(), [moved], kvdSettingNames).at).toBe('start');
   });
 });
 

@@ -154,12 +154,9 @@ export function decideToContinue(
   );
   // A search also finds the member itself.
   const others = running.filter(({ advertisedUrls }) => advertisedUrls?.join() !== advertisedUrlsOf(settings).join());
-  // If `join` lists both sides of a move, each would take itself for the one that was left behind.
-  const isListed = running.some((one) => one.isListed && !others.includes(one));
   return (
     checkSuccessors(own, settings, comparable, names) ??
     (isFleet(settings) ? checkCopies(own, settings, { ...noNeighbors, running: others }, names) : undefined) ??
-    (isListed ? undefined : checkLeftBehind(own, settings, others, names)) ??
     start
   );
 }
@@ -337,7 +334,10 @@ function checkCopies(
   return twin !== undefined && hasMoved(own, settings) ? yieldToTwin(own, twin, settings, names) : undefined;
 }
 
-/** Recognizes the directory at a member's former address: `join` leads to that member, whose cluster has recorded its move. */
+/**
+ * Recognizes the directory at a member's former address: `join` leads to that member, whose cluster has recorded its move.
+ * This applies only at startup, because two running sides that list each other would both stop.
+ */
 function checkLeftBehind(
   own: Lineage,
   settings: StartSettings,
@@ -408,7 +408,7 @@ function secondClusterText(rival: string, settings: StartSettings, names: Settin
   const advice =
     settings.embedded === undefined
       ? `Check ${names.dataDir}. If it is right, keep the cluster that has your data, and add the other members to it with ` +
-`${names.memberAdd}, each on an empty ${names.dataDir}. ` +
+        `${names.memberAdd}, each on an empty ${names.dataDir}. ` +
         'If neither has data, stop all members, and start them with empty directories'
       : `To join that cluster, move the contents of this directory aside and start with an empty ${names.dataDir}. ` +
         'If this one has your data, stop the replicas of the other cluster and empty their directories instead. Then open all ' +
