@@ -42,7 +42,9 @@ async function behindSlowDns(server: Server) {
 
 function respondingServer(): Server {
   const headers = { 'content-type': 'application/grpc', 'grpc-status': Status.ABORTED, 'grpc-message': 'reached' };
-  return createHttp2Server().on('stream', (stream) => stream.on('error', () => {}).respond(headers, { endStream: true }));
+  return createHttp2Server().on('stream', (stream) =>
+    stream.on('error', () => {}).respond(headers, { endStream: true }),
+  );
 }
 
 async function connectAndCall(channel: Channel): Promise<Buffer> {

@@ -303,9 +303,7 @@ describe('a startup with the wrong flags', () => {
       '--initial-cluster',
       `${own.replace('m9=', 'm1=')},${members.replace('m1=', 'm7=')}`,
     ]);
-    expect(moved.log).toMatch(
-      /the flags lead to another cluster, at \S+ \(cluster [0-9a-f]+\)\. Check --data-dir/,
-    );
+    expect(moved.log).toMatch(/the flags lead to another cluster, at \S+ \(cluster [0-9a-f]+\)\. Check --data-dir/);
     expect(moved).toMatchObject({ code: 1 });
     misplaced.start();
     await misplaced.healthy();

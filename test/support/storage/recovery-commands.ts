@@ -12,11 +12,13 @@ export interface RecoveryCommands {
 }
 
 export function recoveryCommands(heading: string, directory: string, page = 'troubleshooting.md'): RecoveryCommands {
-  const section = readFileSync(join(root, 'docs', page), 'utf8').split(`### ${heading}\n`)[1]!.split('\n#')[0]!;
+  const section = readFileSync(join(root, 'docs', page), 'utf8')
+    .split(`### ${heading}\n`)[1]!
+    .split('\n#')[0]!;
   const commands = /```sh\n(.*?)```/s.exec(section)![1]!.replace(/^kvd <usual flags>.*/, '');
   const kvctl = `kvctl() { "${process.execPath}" "${kvctlProgram}" "$@"; }`;
   return {
     script: `${kvctl}\n${commands.replaceAll('npx --no -- ', '').replaceAll('DIR', directory)}`,
-    flags: /kvd <usual flags> (.*)/.exec(section)?.[1]!.split(' ') ?? [],
+    flags: /kvd <usual flags> (.*)/.exec(section)?.[1]?.split(' ') ?? [],
   };
 }
