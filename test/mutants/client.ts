@@ -61,13 +61,15 @@ export const client: readonly Mutant[] = [
       to: '',
     },
   ]),
-  ...faultsIn('packages/client/src/locks/lock-queue.ts', mutexTest, [
+  ...faultsIn('packages/client/src/locks/lock-predecessors.ts', mutexTest, [
     {
       id: 'lock-after-its-lease',
       fault: 'A lock is granted to a caller whose lease expired while it waited.',
-      from: 'if (kvs[0]?.createRevision !== revision) throw withStack(new SessionExpiredError());',
+      from: 'if (other === undefined && kvs[0]?.createRevision !== revision) throw withStack(new SessionExpiredError());',
       to: '',
     },
+  ]),
+  ...faultsIn('packages/client/src/locks/lock-queue.ts', mutexTest, [
     {
       id: 'late-unlock-releases-new-lock',
       fault: 'A late unlock deletes the key with which its session has reacquired the lock.',

@@ -36,6 +36,7 @@ export { type TraceChannel, trace, traceSync } from './common/tracing.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './kv/ranges.ts';
 export { interceptTxnsWith, type TxnInterceptor } from './kv/txn-interceptors.ts';
 export { lingerMs } from './locks/lock-lease.ts';
+export { Predecessors } from './locks/lock-predecessors.ts';
 export { isHeld, oldest, Queue, withdrawTimeoutMs } from './locks/lock-queue.ts';
 export type { Contender } from './locks/session.ts';
 export { cleanupWaitMs } from './locks/with-lock.ts';

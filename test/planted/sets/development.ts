@@ -87,9 +87,9 @@ const clientSide: readonly PlantedBug[] = [
     kind: 'liveness',
     origin: 'the race that commit 32122e43 tests',
     fault: 'A waiter never acquires a lock that was released between its read and the start of its watch.',
-    file: 'packages/client/src/locks/lock-queue.ts',
-    from: '{ startRevision: since, noPut: true, signal }',
-    to: '{ noPut: true, signal }',
+    file: 'packages/client/src/locks/lock-predecessors.ts',
+    from: 'return foundAt;',
+    to: 'return (await space.kv.get(key, {}, call)).header;',
   },
   {
     id: 'resigning-leader-still-leads',

@@ -16,6 +16,7 @@ import { ClosedError, CompactedError } from '../common/errors.ts';
 import { type Limits, withDefaultTimeout, within } from '../common/time-limits.ts';
 import { compare, op } from '../kv/txn.ts';
 import type { WatchOptions } from '../watches/watch.ts';
+import { Predecessors } from './lock-predecessors.ts';
 import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 
@@ -110,10 +111,8 @@ export class Election {
           const replace = op.txn({ compare: [compare.value(key, '=', oldValue)], success: [this.#put(key, proposed)] });
           await this.#write(position, replace, { ...withoutTimeout(signal), retry: 'always' });
         }
-        if (!position.isFirst) {
-          await this.#queue.waitForTurn(position, signal);
-          await this.#queue.verifyPosition(position, signal);
-        }
+        if (!position.isFirst)
+          await new Predecessors(this.#session, this.#queue.prefix, position, signal).waitForTurn();
         this.#position = { key: position.key, revision: position.revision };
         this.#header = position.header;
         this.#isLeaving = false;

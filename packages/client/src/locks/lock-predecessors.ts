@@ -3,8 +3,9 @@
  * copy of the queue. No request returns more than two keys, however many are under the name.
  */
 import { sleep } from '@quorate/base';
-import { EventEventType, type KeyValue } from '@quorate/proto';
+import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
+import { withStack } from '../common/caller-stack.ts';
 import { isTransient } from '../common/error-kinds.ts';
 import { ClosedError } from '../common/errors.ts';
 import { retryDelayMs } from '../common/retry-delay.ts';
@@ -12,7 +13,7 @@ import { within } from '../common/time-limits.ts';
 import { type RangeConsumer, RangeFollower, type RangeFollowerOptions } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
 import { isContender, LockNameConflictError, nameOf, oldest, type QueuePosition } from './lock-queue.ts';
-import { SessionExpiredError } from './session.ts';
+import { type Contender, SessionExpiredError } from './session.ts';
 
 /** How waiters follow keys: they wait out an outage, but not a rejection. */
 export const followOptions: Omit<RangeFollowerOptions, 'prefix' | 'signal'> = {
@@ -23,48 +24,77 @@ export const followOptions: Omit<RangeFollowerOptions, 'prefix' | 'signal'> = {
   },
 };
 
+/** A key ahead of the position, if there is one, and the header of the read that found it. */
+interface Found {
+  readonly kv: KeyValue | undefined;
+  readonly header: ResponseHeader;
+}
+
 export class Predecessors {
   readonly #space: Space;
+  readonly #isContender: (kv: KeyValue) => boolean;
   readonly #prefix: Buffer;
   readonly #position: QueuePosition;
   readonly #signal: AbortSignal;
 
   /** Requests are retried after transient errors until the signal is aborted. */
-  constructor(space: Space, prefix: Buffer, position: QueuePosition, signal: AbortSignal) {
+  constructor(
+    { space, waitsForAnyKey }: Pick<Contender, 'space' | 'waitsForAnyKey'>,
+    prefix: Buffer,
+    position: QueuePosition,
+    signal: AbortSignal,
+  ) {
     this.#space = space;
+    this.#isContender = waitsForAnyKey === true ? () => true : isContender;
     this.#prefix = prefix;
     this.#position = position;
     this.#signal = signal;
   }
 
-  /**
-   * Returns the key of the lock's holder, or undefined if the position is at the front. Rejects
-   * with LockNameConflictError if an ordinary key is at the front.
-   */
-  async holder(): Promise<KeyValue | undefined> {
-    const front = await this.#read('ASCEND');
-    if (front === undefined || isContender(front)) return front;
-    throw new LockNameConflictError(nameOf(this.#prefix), front.key.toString());
+  /** Rejects with LockNameConflictError if an ordinary key is at the front. */
+  async isFirst(): Promise<boolean> {
+    return (await this.#holder()).kv === undefined;
   }
 
-  /** Resolves when the position may have reached the front. */
-  async waitForPrevious(holder: KeyValue): Promise<void> {
+  /**
+   * Resolves with the header of a read that shows the position at the front. Rejects with
+   * SessionExpiredError if its key was deleted or recreated.
+   */
+  async waitForTurn(): Promise<ResponseHeader> {
+    for (;;) {
+      const header = await this.waitForPrevious();
+      if (header !== undefined) return header;
+    }
+  }
+
+  /** Waits for the deletion of one key ahead. If there is none, returns the header of the read that shows it. */
+  async waitForPrevious(): Promise<ResponseHeader | undefined> {
     const previous = await this.#read('DESCEND');
     // An ordinary key may never be deleted, and is an error only once it reaches the front.
-    if (previous !== undefined) await this.#waitForDeletion(isContender(previous) ? previous : holder);
+    const { kv, header } =
+      previous.kv === undefined || this.#isContender(previous.kv) ? previous : await this.#holder();
+    if (kv === undefined) return header;
+    await this.#waitForDeletion(kv, header);
+    return undefined;
+  }
+
+  async #holder(): Promise<Found> {
+    const front = await this.#read('ASCEND');
+    if (front.kv === undefined || this.#isContender(front.kv)) return front;
+    throw withStack(new LockNameConflictError(nameOf(this.#prefix), front.kv.key.toString()));
   }
 
   /**
    * Returns the oldest or the newest key ahead. Rejects if there is neither one nor the own key.
    */
-  async #read(order: 'ASCEND' | 'DESCEND'): Promise<KeyValue | undefined> {
+  async #read(order: 'ASCEND' | 'DESCEND'): Promise<Found> {
     const { key, revision } = this.#position;
     // The key of a nested lock that shares the revision counts as ahead.
     const range = { ...oldest, order, limit: 2, maxCreateRevision: revision };
-    const { kvs } = await this.#retry((call) => this.#space.kv.get(this.#prefix, range, call));
+    const { kvs, header } = await this.#retry((call) => this.#space.kv.get(this.#prefix, range, call));
     const other = kvs.find((kv) => !kv.key.equals(key));
-    if (other === undefined && kvs[0]?.createRevision !== revision) throw new SessionExpiredError();
-    return other;
+    if (other === undefined && kvs[0]?.createRevision !== revision) throw withStack(new SessionExpiredError());
+    return { kv: other, header };
   }
 
   async #retry<Result>(request: (call: CallOptions) => Promise<Result>): Promise<Result> {
@@ -79,11 +109,13 @@ export class Predecessors {
     }
   }
 
-  async #waitForDeletion({ key, createRevision }: KeyValue): Promise<void> {
+  async #waitForDeletion({ key, createRevision }: KeyValue, foundAt: ResponseHeader): Promise<void> {
     const space = this.#space;
     const deleted = new AbortController();
+    let loadCount = 0;
     const consumer: RangeConsumer = {
       load: async (call) => {
+        if (loadCount++ === 0) return foundAt;
         const { kvs, header } = await space.kv.get(key, { keysOnly: true }, call);
         if (kvs[0]?.createRevision !== createRevision) deleted.abort();
         return header;

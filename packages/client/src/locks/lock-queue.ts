@@ -11,11 +11,9 @@ import { isUnavailable } from '../calls/call-retry.ts';
 import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isRejection } from '../common/error-kinds.ts';
-import { CompactedError } from '../common/errors.ts';
 import type { GetOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
-import type { Space } from '../space/space.ts';
-import { type Contender, Session, SessionExpiredError } from './session.ts';
+import { type Contender, Session } from './session.ts';
 import { StrayKeys } from './stray-keys.ts';
 
 /** A position in the queue of a lock or an election: a key and its create revision. */
@@ -127,39 +125,6 @@ export class Queue {
     };
   }
 
-  /** Resolves when no earlier position remains in the queue. */
-  async waitForTurn({ revision }: QueuePosition, signal: AbortSignal): Promise<void> {
-    const { space } = this.#session;
-    for (;;) {
-      const { kvs, header } = await space.kv.get(
-        this.#prefix,
-        { ...oldest, order: 'DESCEND', maxCreateRevision: revision - 1 },
-        withoutTimeout(signal),
-      );
-      let before = kvs[0];
-      if (before === undefined) return;
-      if (!this.#isContender(before)) {
-        // The holder may delete the key before it releases the lock, so it is an error only at the
-        // front.
-        const ahead = { ...oldest, maxCreateRevision: revision - 1 };
-        [before] = (await space.kv.get(this.#prefix, ahead, withoutTimeout(signal))).kvs;
-        if (before === undefined) return;
-        this.#assertContender(before);
-      }
-      await deleted(space, { key: before.key, since: header.revision + 1 }, signal);
-    }
-  }
-
-  /**
-   * Verifies that the position still exists. Rejects with SessionExpiredError if its key was
-   * deleted or recreated.
-   */
-  async verifyPosition({ key, revision }: QueuePosition, signal: AbortSignal): Promise<ResponseHeader> {
-    const { kvs, header } = await this.#session.space.kv.get(key, { keysOnly: true }, withoutTimeout(signal));
-    if (kvs[0]?.createRevision !== revision) throw withStack(new SessionExpiredError());
-    return header;
-  }
-
   /**
    * Releases a position if it still exists. It never deletes a later one, so it is safe to retry.
    */
@@ -235,12 +200,9 @@ export class Queue {
     return mine === undefined ? undefined : { key, revision: mine.createRevision };
   }
 
-  #isContender(kv: KeyValue): boolean {
-    return this.#session.waitsForAnyKey === true || isContender(kv);
-  }
-
   #assertContender(kv: KeyValue): void {
-    if (!this.#isContender(kv)) throw withStack(new LockNameConflictError(this.name, kv.key.toString()));
+    if (this.#session.waitsForAnyKey === true || isContender(kv)) return;
+    throw withStack(new LockNameConflictError(this.name, kv.key.toString()));
   }
 }
 
@@ -269,19 +231,4 @@ export function withoutTimeout(signal: AbortSignal | undefined): CallOptions {
 /** Returns a comparison that is true while the position is held. */
 export function isHeld({ key, revision }: QueuePosition): Compare {
   return compare.createRevision(key, '=', revision);
-}
-
-async function deleted(
-  space: Space,
-  { key, since }: { key: Buffer; since: number },
-  signal: AbortSignal,
-): Promise<void> {
-  try {
-    for await (const { kind } of space.watch(key, { startRevision: since, noPut: true, signal })) {
-      if (kind === 'events') return;
-    }
-  } catch (error) {
-    // The caller reads the key again to check whether it was deleted.
-    if (!(error instanceof CompactedError)) throw error;
-  }
 }

@@ -283,12 +283,11 @@ export class Ticket implements LeaseUser {
       this.#reads = new AbortController();
       const scope = { clock: space.clock, others: [this.#reads.signal] };
       const isFirst = await within(scope, { signal }, async (either) => {
-        const predecessors = new Predecessors(space, queue.prefix, position, either);
+        const predecessors = new Predecessors({ space }, queue.prefix, position, either);
         for (;;) {
-          const holder = await predecessors.holder();
-          if (holder === undefined) return true;
+          if (await predecessors.isFirst()) return true;
           if (mode === 'try' || hasCopy() || keyCount <= ticketCount() * copiedKeysPerTicket) return false;
-          await predecessors.waitForPrevious(holder);
+          await predecessors.waitForPrevious();
         }
       });
       if (isFirst || mode === 'try') return isFirst;

@@ -6,6 +6,7 @@ import { parseOptions } from '../common/check-options.ts';
 import { deadlineError } from '../common/errors.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import { traceLock } from '../common/tracing.ts';
+import { Predecessors } from './lock-predecessors.ts';
 import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 
@@ -82,8 +83,8 @@ export class Mutex {
       const position = await this.#queue.enqueue(this.#session.owner ?? '', withoutTimeout(signal));
       // A different earlier position has been lost.
       if (this.#position?.revision !== position.revision) this.#position = undefined;
-      if (!position.isFirst) await this.#queue.waitForTurn(position, signal);
-      this.#hold(position, position.isFirst ? position.header : await this.#queue.verifyPosition(position, signal));
+      const predecessors = new Predecessors(this.#session, this.#queue.prefix, position, signal);
+      this.#hold(position, position.isFirst ? position.header : await predecessors.waitForTurn());
       return true as const;
     });
   }

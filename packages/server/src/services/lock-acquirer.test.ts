@@ -26,7 +26,7 @@ class Call {
       (...args: Args): Promise<Result> =>
         pause().then(() => send(...args).finally(pause));
     const kv = { get: gated(client.kv.get.bind(client.kv)), txn: gated(client.kv.txn.bind(client.kv)) };
-    const space = { kv, watch: client.watch.bind(client) } as unknown as Space;
+    const space = { kv, clock: client.clock, watch: client.watch.bind(client) } as unknown as Space;
     const contender = { space, lease, done: this.#canceled.signal, isAlive: true, waitsForAnyKey: true };
     acquirer.acquire(contender, name, value === undefined ? undefined : Buffer.from(value)).then(
       () => (this.outcome = 'returned'),

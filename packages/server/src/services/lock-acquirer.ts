@@ -4,7 +4,7 @@
  * never delete a key that another call has returned. docs/internals/locks.md has the argument.
  */
 import { compare, op, SessionExpiredError } from '@quorate/client';
-import { type Contender, isHeld, oldest, Queue, withdrawTimeoutMs } from '@quorate/client/internal';
+import { type Contender, isHeld, oldest, Predecessors, Queue, withdrawTimeoutMs } from '@quorate/client/internal';
 import type { KeyValue, RequestOp, ResponseHeader } from '@quorate/proto';
 
 /** A key at the front of its queue. */
@@ -111,10 +111,11 @@ function replace({ key, value: foundValue }: KeyValue, value: Buffer): RequestOp
 }
 
 /** Waits until the key is at the front, and claims it again if another call has claimed it since. */
-async function waitAndReclaim({ space, done }: Contender, queue: Queue, entry: Entry): Promise<ResponseHeader> {
-  const { key } = queue;
+async function waitAndReclaim(contender: Contender, queue: Queue, entry: Entry): Promise<ResponseHeader> {
+  const { space, done } = contender;
+  const { key, prefix } = queue;
   const position = { key, revision: entry.revision };
-  await queue.waitForTurn(position, done);
+  await new Predecessors(contender, prefix, position, done).waitForTurn();
   const { kvs, header } = await space.kv.get(key, { keysOnly: true }, { signal: done });
   if (kvs[0]?.createRevision !== entry.revision) throw new SessionExpiredError();
   if (kvs[0].modRevision === entry.header.revision) return header;
