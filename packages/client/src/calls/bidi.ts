@@ -8,8 +8,10 @@ import { withStack } from '../common/caller-stack.ts';
 import { isTimeout, publicError, RpcError } from '../common/errors.ts';
 import type { BidiStream } from '../transport/channel.ts';
 import type { BidiCall } from './caller.ts';
-import type { EndpointPool, Slot } from './endpoint-pool.ts';
+import type { EndpointPool } from './endpoint-pool.ts';
+import type { Flight } from './flights.ts';
 import type { Credentials, Identity } from './login.ts';
+import type { Slot } from './slot.ts';
 
 type Bidi<Request, Response> = MethodInfo<Request, Response, true, true>;
 
@@ -18,6 +20,7 @@ interface Opened {
   readonly slot: Slot;
   readonly credentials: Credentials;
   readonly stream: BidiStream;
+  readonly flight: Flight | undefined;
   readonly end: (reason: unknown) => void;
   brokenBy: unknown;
 }
@@ -36,15 +39,17 @@ export class BidiStreams {
   /** Takes ownership of a stream that was just opened on `slot`. */
   adopt<Request, Response>(
     method: Bidi<Request, Response>,
-    { slot, credentials, stream }: Pick<Opened, 'slot' | 'credentials' | 'stream'>,
+    { slot, credentials, stream, flight }: Omit<Opened, 'end' | 'brokenBy'>,
   ): BidiCall<Request, Response> {
     const opened: Opened = {
       slot,
       credentials,
       stream,
+      flight,
       brokenBy: undefined,
       end: (reason) => interrupt(opened, reason),
     };
+    if (flight !== undefined) flight.call = { cancel: () => opened.end(flight.reason) };
     this.#open.add(stream);
     slot.streams.add(opened.end);
     return {
@@ -96,7 +101,8 @@ export class BidiStreams {
     if (opened.brokenBy !== undefined) throw publicError(opened.brokenBy);
   }
 
-  #forget({ slot, stream, end }: Opened): void {
+  #forget({ slot, stream, flight, end }: Opened): void {
+    flight?.end();
     this.#open.delete(stream);
     slot.streams.delete(end);
   }

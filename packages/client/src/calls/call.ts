@@ -13,9 +13,11 @@ import { endedByMember } from '../common/errors.ts';
 import type { Attempt, AttemptListener } from '../transport/channel.ts';
 import type { CallOptions } from './call-options.ts';
 import { type RetryMode, reachMaxMs } from './call-retry.ts';
-import type { Slot, WaitLimits } from './endpoint-pool.ts';
+import type { WaitLimits } from './endpoint-pool.ts';
+import type { Flight, FlightKind } from './flights.ts';
 import type { Credentials } from './login.ts';
 import type { RetriableWrite } from './retriable-write.ts';
+import type { Slot } from './slot.ts';
 
 /** Continues a call whose first attempt has failed. */
 export type Resume = (call: Call, failure: unknown) => Promise<unknown>;
@@ -46,6 +48,7 @@ export class Call implements WaitLimits, AttemptListener {
   credentials: Credentials | undefined = undefined;
   slot: Slot | undefined = undefined;
   sentMs: number;
+  flight: Flight | undefined = undefined;
   /** The copy of {@link bytes} that carries a request ID. */
   private identified: Buffer = emptyBytes;
 
@@ -64,6 +67,13 @@ export class Call implements WaitLimits, AttemptListener {
 
   get signal(): AbortSignal | undefined {
     return this.options.signal;
+  }
+
+  /** Undefined if the attempt must not be interrupted. Valid after {@link takeId}. */
+  get flightKind(): FlightKind | undefined {
+    if (this.method.parks === true) return 'lasting';
+    if (this.mode === 'never') return undefined;
+    return this.isRead || this.mode === 'always' || this.write?.hasId === true ? 'retriable' : undefined;
   }
 
   /** Returns the request ID of the attempt, if it is a write and its endpoint has a session. */
@@ -103,13 +113,12 @@ export class Call implements WaitLimits, AttemptListener {
 
 /** Sends an attempt of a call, and converts the reply to the result. */
 export interface Exchange<Reply, Result> {
-  send(call: Call, attempt: Attempt): Promise<Reply>;
+  send(call: Call, attempt: Attempt, id: RequestId | undefined): Promise<Reply>;
   read(reply: Reply, codec: Codec<unknown>): Result;
 }
 
 export const unaryExchange: Exchange<Buffer, unknown> = {
-  send(call, attempt) {
-    const id = call.takeId();
+  send(call, attempt, id) {
     return call.slot!.channel!.unary(call.pathWith(id), call.requestWith(id), attempt);
   },
   read: decodeResponse,

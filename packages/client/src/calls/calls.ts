@@ -3,6 +3,7 @@
  * retries and deadlines. A request is encoded once, before the call returns.
  */
 import type { Clock, Random } from '@quorate/base';
+import { backgroundClock } from '@quorate/base/node';
 import {
   type AnyMethod,
   emptyBytes,
@@ -34,11 +35,15 @@ import { isRead, isRejectedByLearner, isRetryable, isUnavailable, lacksQuorum, r
 import type { BidiCall, Caller } from './caller.ts';
 import type { ClientOptions } from './client-options.ts';
 import { ConflictQueues } from './conflict-queues.ts';
-import { EndpointPool, type Slot } from './endpoint-pool.ts';
+import { EndpointPool } from './endpoint-pool.ts';
+import { explainOutage } from './explain-outage.ts';
+import type { Flight, FlightKind } from './flights.ts';
 import { type Authenticate, anonymous, type Credentials, Identity } from './login.ts';
 import { RetriableWrite } from './retriable-write.ts';
+import type { Slot } from './slot.ts';
 import { SharedLeases } from './ttl-leases.ts';
 import { markOf, withoutMark, withValuesOnlyHeader } from './values-only.ts';
+import type { WriteOrder } from './write-order.ts';
 import { type OpenSession, WriteSession } from './write-session.ts';
 
 /** Options of {@link Calls.embedded}. */
@@ -108,6 +113,8 @@ export class Calls implements Caller {
       isEmbedded: embedded !== undefined,
       open: options.transport ?? defaultTransport(options),
       clock: this.clock,
+      backgroundClock: this.clock === systemClock ? backgroundClock : this.clock,
+      credentials: () => this.#identity.credentials,
       random: options.random ?? systemRandom,
       dialTimeoutMs: options.dialTimeoutMs ?? 2_000,
       onFailure: (endpoint, error) =>
@@ -159,8 +166,9 @@ export class Calls implements Caller {
     const call = this.#begin(method, options, Number.POSITIVE_INFINITY);
     const credentials = this.#identity.credentials ?? (await this.#logIn(call));
     const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
+    call.slot = slot;
     const stream = slot.channel!.bidiStream(method.path, this.#attempt(call, credentials));
-    return this.#streams.adopt(method, { slot, credentials, stream });
+    return this.#streams.adopt(method, { slot, credentials, stream, flight: this.#track(call, 'lasting') });
   }
 
   /**
@@ -200,12 +208,17 @@ export class Calls implements Caller {
     request: Partial<Request>,
     options: CallOptions,
   ): AsyncGenerator<Response, void, undefined> {
-    const { messages, first } = await this.#withRetries(this.#start(method, request, options), streamExchange);
+    const call = this.#start(method, request, options);
+    const { messages, first } = await this.#withRetries(call, streamExchange);
+    // A download needs no leader once it has begun, but a stream such as Observe does.
+    const flight = this.#track(call, method.parks === true ? 'lasting' : undefined);
+    if (flight !== undefined) flight.call = call.flight?.call;
     try {
       for (let next = first; next.done !== true; next = await messages.next()) yield method.response.decode(next.value);
     } catch (failure) {
-      throw withStack(this.#errorOf(failure));
+      throw withStack(this.#errorOf(flight?.reason ?? failure));
     } finally {
+      flight?.end();
       await messages.return?.();
     }
   }
@@ -267,24 +280,34 @@ export class Calls implements Caller {
     try {
       for (; ; call.attempt++) {
         const first = call.attempt === 1 ? sent : undefined;
+        const order = this.#orderOf(call);
         if (first === undefined) {
           call.credentials = this.#credentialsOf(call) ?? (await this.#logIn(call));
-          call.slot = this.#pool.ready(call.only, call.attempt === 1) ?? (await this.#acquire(call));
+          const ready = order?.hasWaiters === true ? undefined : this.#pool.ready(call.only, call.attempt === 1);
+          call.slot = ready ?? (await this.#acquire(call, order));
+          while (order?.admit(call) === false) call.slot = await this.#awaitTurn(call, order);
           call.sentMs = this.clock.nowMs();
         }
         try {
           if (first === undefined && this.#needsSession(call)) await this.#openSession(call);
-          const reply = await (first ?? exchange.send(call, this.#attempt(call, call.credentials!)));
+          const reply = await (first ?? this.#send(call, exchange));
           this.#pool.succeeded(call.slot!);
           this.#identity.accepted(call.credentials!);
           call.succeeded();
           return exchange.read(reply, call.method.response);
-        } catch (failure) {
+        } catch (error) {
+          const failure = call.flight?.reason ?? error;
           if (isTimeout(failure)) throw await this.#timedOut(call, failure as RpcError);
           if (!this.#failed(call, failure)) throw this.#errorOf(failure);
+        } finally {
+          call.flight?.end();
+          order?.ended();
         }
+        call.flight = undefined;
       }
     } catch (error) {
+      this.#orderOf(call)?.leave(call);
+      if (isTimeout(error)) this.#pool.orderOf(call.only)?.release();
       let reported = call.write?.errorOf(error) ?? error;
       // A write that a long takeover interrupted fails like the calls that waited with it.
       if (this.#embedded !== undefined && isLostInFlight(reported) && error instanceof RpcError && !error.sent)
@@ -294,10 +317,48 @@ export class Calls implements Caller {
     }
   }
 
+  #send<Reply>(call: Call, exchange: Exchange<Reply, unknown>): Promise<Reply> {
+    const id = call.takeId();
+    call.flight = this.#track(call, call.flightKind);
+    return exchange.send(call, this.#attempt(call, call.credentials!), id);
+  }
+
+  /** Lets the pool interrupt an attempt, unless the call has no other endpoint to go to. */
+  #track({ only, slot, sentMs }: Call, kind: FlightKind | undefined): Flight | undefined {
+    if (only !== undefined || kind === undefined) return undefined;
+    return this.#pool.monitorOf(slot!)?.track(slot!, kind, sentMs);
+  }
+
+  /** Returns the order that the attempt has to keep, if any. */
+  #orderOf({ only, attempt, isRead, method }: Call): WriteOrder | undefined {
+    const order = attempt === 1 && !isRead ? this.#pool.orderOf(only) : undefined;
+    return order !== undefined && identifiedMethods.has(method.path) ? order : undefined;
+  }
+
+  /** Waits for the earlier writes, and then for a connection. */
+  async #awaitTurn(call: Call, order: WriteOrder): Promise<Slot> {
+    const beganMs = this.clock.nowMs();
+    order.join(call);
+    // The earlier writes may be waiting for a leader, which this one must not do.
+    if (order.isDraining && call.options.requireLeader === true) await this.#requireLeader(call);
+    await order.turn(call);
+    if (call.reachByMs !== undefined) call.reachByMs += this.clock.nowMs() - beganMs;
+    return this.#acquire(call);
+  }
+
+  async #requireLeader(call: Call): Promise<void> {
+    try {
+      await call.slot!.channel!.unary(services.health.methods.check.path, emptyBytes, this.#attempt(call, anonymous));
+    } catch (failure) {
+      if (kvCodeOf(failure) === 'noLeader' && call.mode !== 'always') throw publicError(failure);
+    }
+  }
+
   /** Records a failed attempt. Returns true if the call is to be retried. */
   #failed(call: Call, failure: unknown): boolean {
     const slot = call.slot!;
     if (isErrorResponse(failure)) this.#pool.succeeded(slot);
+    if (lacksQuorum(failure)) this.#pool.monitorOf(slot)?.callFailed(slot);
     const mayLogIn = call.attempt < attemptsMax && !isInvalidUserName(call, failure);
     if (mayLogIn && this.#identity.isStale(call.credentials!, failure)) return true;
     const nowMs = this.clock.nowMs();
@@ -351,7 +412,23 @@ export class Calls implements Caller {
     const { channel, session } = call.slot!;
     const attempt = this.#attempt(call, call.credentials!);
     const isStale = (failure: unknown): boolean => this.#identity.isStale(call.credentials!, failure);
-    return session!.open(channel, call.write && sessionOpener(channel!, attempt), attempt, isStale);
+    return session!.open(channel, call.write && this.#sessionOpener(call, attempt), attempt, isStale);
+  }
+
+  /** The request has its own flight, because it can outlive the write that began it. */
+  #sessionOpener(call: Call, { metadata }: Attempt): OpenSession {
+    const { path, response } = openSessionMethod;
+    return async (signal) => {
+      const flight = this.#track(call, 'retriable');
+      const attempt = { timeoutMs: undefined, signal, metadata, flight };
+      try {
+        return response.decode(await call.slot!.channel!.unary(path, emptyBytes, attempt));
+      } catch (failure) {
+        throw flight?.reason ?? failure;
+      } finally {
+        flight?.end();
+      }
+    };
   }
 
   /** Returns the credentials for the call, or undefined if the client has to log in first. */
@@ -375,7 +452,8 @@ export class Calls implements Caller {
     }
   }
 
-  async #acquire(call: Call): Promise<Slot> {
+  async #acquire(call: Call, order?: WriteOrder): Promise<Slot> {
+    order?.join(call);
     try {
       return await this.#pool.acquire(call.only, call);
     } catch (error) {
@@ -389,13 +467,12 @@ export class Calls implements Caller {
    */
   async #timedOut(call: Call, failure: RpcError): Promise<RpcError> {
     const { sentMs } = call;
-    const slot = call.slot!;
-    if ((slot.pendingSinceMs ?? sentMs + 1) <= sentMs) this.#pool.unresponsive(slot);
+    this.#pool.timedOut(call.slot!, sentMs);
     // Status requests need a login.
     if (call.method.path === memberStatus.path || this.#identity.credentials === undefined) return failure;
     const timeoutMs = Math.min((this.clock.nowMs() - sentMs) / 10, explainMaxMs);
     const endpoints = call.only === undefined ? this.endpoints : [call.only.endpoint.text];
-    this.#explanation ??= explainOutage(this, endpoints, timeoutMs).finally(() => {
+    this.#explanation ??= explainOutage(this, endpoints, timeoutMs, this.#embedded !== undefined).finally(() => {
       this.#explanation = undefined;
     });
     const explanation = await this.#explanation;
@@ -403,12 +480,13 @@ export class Calls implements Caller {
     return explanation === undefined ? failure : deadlineError({ endpoint, sent, cause, explanation });
   }
 
-  #attempt({ options, deadlineMs, isValuesOnly }: Call, credentials: Credentials): Attempt {
+  #attempt({ options, deadlineMs, isValuesOnly, flight }: Call, credentials: Credentials): Attempt {
     const metadata = isValuesOnly ? withValuesOnlyHeader(credentials) : credentials;
     return {
       timeoutMs: deadlineMs === undefined ? undefined : Math.max(deadlineMs - this.clock.nowMs(), 0),
       signal: options.signal,
       metadata: options.requireLeader === true ? { ...metadata, hasleader: 'true' } : metadata,
+      flight,
     };
   }
 }
@@ -418,12 +496,6 @@ function isUnconditionalWrite({ path }: AnyMethod, request: unknown): boolean {
   const { put, deleteRange, txn } = services.kv.methods;
   if (path === txn.path) return (request as TxnRequest).compare.length === 0;
   return path === put.path || path === deleteRange.path;
-}
-
-function sessionOpener(channel: Channel, { metadata }: Attempt): OpenSession {
-  const { path, response } = openSessionMethod;
-  return async (signal) =>
-    response.decode(await channel.unary(path, emptyBytes, { timeoutMs: undefined, signal, metadata }));
 }
 
 /** Returns true if `userEmpty` refers to the name in the request instead of the caller. */
@@ -452,27 +524,4 @@ function asSent(error: unknown): unknown {
 function tooLarge(sizeBytes: number, maxBytes: number): RpcError {
   const details = `trying to send message larger than max (${sizeBytes} vs. ${maxBytes})`;
   return new RpcError({ status: Status.RESOURCE_EXHAUSTED, details, endpoint: '', sent: false });
-}
-
-/** Queries the status of each endpoint and returns a one-line summary. Never rejects. */
-async function explainOutage(
-  caller: Caller,
-  endpoints: readonly string[],
-  timeoutMs: number,
-): Promise<string | undefined> {
-  const leaders = new Set<boolean>();
-  const found = await Promise.all(
-    endpoints.map(async (endpoint) => {
-      try {
-        const { leader } = await caller.unary(memberStatus, {}, { endpoint, timeoutMs, retry: 'never' });
-        leaders.add(leader !== 0n);
-        return `${endpoint} is reachable${leader === 0n ? ' but has no leader' : ''}`;
-      } catch (error) {
-        return `${endpoint} is unreachable (${error instanceof RpcError ? error.details : String(error)})`;
-      }
-    }),
-  );
-  if (endpoints[0] === embeddedEndpoint && leaders.has(true)) return undefined;
-  const isLeaderless = leaders.has(false) && !leaders.has(true);
-  return `${isLeaderless ? 'the cluster has no leader; ' : ''}${found.join(', ')}`;
 }

@@ -2,39 +2,19 @@
  * Balances calls round robin across the connected endpoints. The first call connects to all of them
  * in the background, so an unresponsive endpoint delays no call while another one works. A failed
  * endpoint is retried with exponential backoff, and an unresponsive one gets no calls until a new
- * connection succeeds.
+ * connection succeeds. See docs/internals/failover.md for the invariants.
  *
  * An embedded handle has one endpoint, whose channel connects and finds its member itself.
  */
-import { type Backoff, backoffDelayMs, type Clock, type Random } from '@quorate/base';
+import { type Backoff, backoffDelayMs, type Random } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import { deadlineError, RpcError } from '../common/errors.ts';
-import type { Channel, OpenChannel } from '../transport/channel.ts';
+import type { OpenChannel } from '../transport/channel.ts';
 import type { Endpoint } from '../transport/endpoint.ts';
 import { lacksQuorum } from './call-retry.ts';
-import type { WriteSession } from './write-session.ts';
-
-/** An endpoint with its connection and health. */
-export interface Slot {
-  readonly endpoint: Endpoint;
-  /** The channel, opened on first use. */
-  channel: Channel | undefined;
-  isDialing: boolean;
-  /** Number of connection attempts so far. */
-  dials: number;
-  /** Number of consecutive failed connection attempts. */
-  misses: number;
-  failures: number;
-  /** Monotonic time at which the backoff ends. It is in the past for a healthy endpoint. */
-  downUntilMs: number;
-  /** Start time of the first call since the last response, or undefined if there was none. */
-  pendingSinceMs: number | undefined;
-  lastError: unknown;
-  /** Issues request IDs. Created by the first write. */
-  session: WriteSession | undefined;
-  /** Callbacks that interrupt the streams on this connection. */
-  readonly streams: Set<(reason: unknown) => void>;
-}
+import { EndpointMonitor, type MonitoredPool, type MonitorOptions } from './endpoint-monitor.ts';
+import { newSlot, type Slot } from './slot.ts';
+import { WriteOrder } from './write-order.ts';
 
 /**
  * Limits on how long a call waits for a connection. Unless `isUnbounded` is set, the call also
@@ -50,14 +30,12 @@ export interface WaitLimits {
   readonly signal: AbortSignal | undefined;
 }
 
-export interface PoolOptions {
+export interface PoolOptions extends MonitorOptions {
   readonly endpoints: readonly Endpoint[];
   /** Whether the only endpoint is the member of an embedded handle. */
   readonly isEmbedded?: boolean;
   readonly open: OpenChannel;
-  readonly clock: Clock;
   readonly random: Random;
-  readonly dialTimeoutMs: number;
   /** Called for every failed connection and call. */
   readonly onFailure: (endpoint: Endpoint, error: unknown) => void;
   /** Called once per outage, when every endpoint has failed two connection attempts in a row. */
@@ -69,13 +47,17 @@ const endpointBackoff: Backoff = { initialMs: 50, maxMs: 3_000 };
 const embeddedBackoff: Backoff = { initialMs: 50, maxMs: 500 };
 const roundsMax = 100;
 
-export class EndpointPool {
+export class EndpointPool implements MonitoredPool {
   readonly #options: PoolOptions;
   readonly #slots: readonly Slot[];
   /** Slots for endpoints outside the configured list. */
   readonly #others: Slot[] = [];
   /** Callbacks to run after each connection attempt. They receive the slot if it was refused. */
   readonly #wakers = new Set<(refused: Slot | undefined) => void>();
+  /** Set if there are several endpoints. */
+  readonly #monitor: EndpointMonitor | undefined;
+  /** Set for a Client with one endpoint. */
+  readonly #order: WriteOrder | undefined;
   #cursor = 0;
   #isOutage = false;
   /** Ends the connection attempt of an embedded handle, whose channel outlives the pool. */
@@ -86,6 +68,8 @@ export class EndpointPool {
   constructor(options: PoolOptions) {
     this.#options = options;
     this.#slots = options.endpoints.map(newSlot);
+    if (this.#slots.length > 1) this.#monitor = new EndpointMonitor(this, this.#slots, options);
+    else if (options.isEmbedded !== true) this.#order = new WriteOrder(options.clock);
     if (options.isEmbedded !== true) return;
     this.#closing = new AbortController();
     for (const slot of this.#slots) slot.channel = options.open(slot.endpoint);
@@ -114,6 +98,16 @@ export class EndpointPool {
     return slot;
   }
 
+  /** Returns the monitor, if the slot can be probed and its calls have somewhere else to go. */
+  monitorOf(slot: Slot): EndpointMonitor | undefined {
+    return this.#monitor !== undefined && slot.channel?.carriesAnyPath === true ? this.#monitor : undefined;
+  }
+
+  /** Returns the order that writes have to keep, given the endpoint that their caller chose. */
+  orderOf(only: Slot | undefined): WriteOrder | undefined {
+    return only === undefined || only === this.#slots[0] ? this.#order : undefined;
+  }
+
   /**
    * Returns the next connected slot, or undefined if the caller has to use {@link acquire}. Starts
    * connecting the slots that it skips.
@@ -128,19 +122,24 @@ export class EndpointPool {
     const slots = only === undefined ? this.#slots : [only];
     const now = this.#options.clock.nowMs();
     const first = this.#cursor;
+    let avoided: Slot | undefined;
     for (let i = 0; i < slots.length; i += 1) {
       const slot = slots[(first + i) % slots.length]!;
       if (slot.downUntilMs > now) continue;
       if (now - (slot.pendingSinceMs ?? now) > this.#options.dialTimeoutMs) this.unresponsive(slot);
-      if (slot.channel?.isConnected === true) {
-        // Calls to a specific endpoint do not advance the round robin.
-        if (only === undefined) this.#cursor = (first + i + 1) % slots.length;
-        slot.pendingSinceMs ??= now;
-        return slot;
+      if (slot.channel?.isConnected !== true) {
+        this.dial(slot);
+        continue;
       }
-      this.#dial(slot);
+      if (only === undefined) {
+        if (slot.isAvoided) avoided ??= slot;
+        if (slot.isAvoided || slot.isSuspect) continue;
+        this.#cursor = (first + i + 1) % slots.length;
+      }
+      slot.pendingSinceMs ??= now;
+      return slot;
     }
-    return undefined;
+    return avoided;
   }
 
   /**
@@ -173,25 +172,45 @@ export class EndpointPool {
     this.#options.onOutage(slot.endpoint, error);
   }
 
-  /** Records a response from the endpoint. */
+  /** Records a response to a call. */
   succeeded(slot: Slot): void {
     slot.failures = 0;
     slot.downUntilMs = 0;
-    slot.pendingSinceMs = undefined;
     this.#isOutage = false;
+    this.responded(slot);
+  }
+
+  /** Records that the endpoint's connection is not stalled. */
+  responded(slot: Slot): void {
+    slot.pendingSinceMs = undefined;
+    if (!slot.isSuspect) return;
+    slot.isSuspect = false;
+    this.#wake(undefined);
+  }
+
+  /** Records the timeout of an attempt that began at `sentMs`. */
+  timedOut(slot: Slot, sentMs: number): void {
+    if ((slot.pendingSinceMs ?? sentMs + 1) <= sentMs) this.unresponsive(slot);
+    this.monitorOf(slot)?.callFailed(slot);
   }
 
   /**
    * Replaces the connection to an unresponsive endpoint, which gets no calls until the new one is
-   * ready. Calls in flight may still complete.
+   * ready, and tests the other connections. Calls in flight may still complete.
    */
   unresponsive(slot: Slot): void {
+    const wasSuspect = slot.isSuspect;
+    slot.isSuspect = false;
     slot.pendingSinceMs = undefined;
     // Calls can outlive a closed client, and a connection opened for them would leak.
     if (slot.isDialing || this.isClosed || this.#options.isEmbedded === true) return;
-    slot.channel?.close();
+    const order = this.#orderOn(slot);
+    if (order === undefined) slot.channel?.close();
+    else order.drain(slot.channel);
     slot.channel = undefined;
-    this.#dial(slot);
+    this.dial(slot);
+    // The others were tested together with a suspect.
+    if (!wasSuspect) for (const other of this.#slots) this.#suspect(other);
   }
 
   /**
@@ -201,12 +220,27 @@ export class EndpointPool {
   close(error: () => unknown): void {
     this.#closedError ??= error;
     this.#closing?.abort();
+    this.#monitor?.close();
+    this.#order?.release();
     this.#wake(undefined);
     for (const slot of [...this.#slots, ...this.#others]) {
       const opened = slot.session?.opened;
       if (opened === undefined) slot.channel?.close();
       else void opened.then(() => slot.channel?.close());
     }
+  }
+
+  /** Other channels do not order their writes, and may have no keepalive that would end the wait. */
+  #orderOn(slot: Slot): WriteOrder | undefined {
+    return slot.channel?.carriesAnyPath === true ? this.orderOf(slot) : undefined;
+  }
+
+  /** Keeps calls off a connection until it responds. The probe has it replaced otherwise. */
+  #suspect(slot: Slot): void {
+    const monitor = this.monitorOf(slot);
+    if (monitor === undefined || slot.isSuspect || slot.isDialing || !slot.channel!.isConnected) return;
+    slot.isSuspect = true;
+    void monitor.probeLeader(slot);
   }
 
   #backOff(slot: Slot): void {
@@ -220,11 +254,13 @@ export class EndpointPool {
   }
 
   /** Connects in the background. */
-  #dial(slot: Slot): void {
+  dial(slot: Slot): void {
     if (slot.isDialing) return;
     const { open, dialTimeoutMs } = this.#options;
     slot.isDialing = true;
     slot.dials += 1;
+    // After a GOAWAY, the channel's previous connection still has calls in flight.
+    this.#orderOn(slot)?.drain();
     slot.channel ??= open(slot.endpoint);
     const { channel } = slot;
     channel.connect(dialTimeoutMs, this.#closing?.signal).then(
@@ -279,11 +315,14 @@ export class EndpointPool {
     return this.#options.isEmbedded === true && isDialing ? 'no member is available yet' : reasonOf(lastError);
   }
 
-  /** Resolves when a connection attempt or a backoff ends, with the slot if it was refused. */
+  /** Resolves when a connection attempt, a probe or a backoff ends, with the slot if it was refused. */
   #change(slots: readonly Slot[], { deadlineMs, reachByMs, signal }: WaitLimits): Promise<Slot | undefined> {
     const { clock } = this.#options;
     const never = Number.POSITIVE_INFINITY;
-    const pausesEnd = slots.map((slot) => (slot.isDialing ? never : slot.downUntilMs));
+    const isBalanced = slots === this.#slots;
+    const pausesEnd = slots.map((slot) =>
+      slot.isDialing || (isBalanced && slot.isSuspect) ? never : slot.downUntilMs,
+    );
     const untilMs = Math.min(...pausesEnd, deadlineMs ?? never, reachByMs ?? never);
     return new Promise((resolve, reject) => {
       const over = (): void => {
@@ -320,20 +359,4 @@ function reasonOf(error: unknown): string {
 
 function dialsOf(slots: readonly Slot[]): number {
   return slots.reduce((sum, slot) => sum + slot.dials, 0);
-}
-
-function newSlot(endpoint: Endpoint): Slot {
-  return {
-    endpoint,
-    channel: undefined,
-    isDialing: false,
-    dials: 0,
-    misses: 0,
-    failures: 0,
-    downUntilMs: 0,
-    pendingSinceMs: undefined,
-    lastError: undefined,
-    session: undefined,
-    streams: new Set(),
-  };
 }

@@ -45,6 +45,11 @@ export class RetriableWrite {
     this.options = options;
   }
 
+  /** Whether the attempt that was sent has a request ID. */
+  get hasId(): boolean {
+    return this.id !== undefined;
+  }
+
   /** Starts an attempt. Returns true if it has to wait until `session` is opened. */
   begin(session: WriteSession, nowMs: number): boolean {
     this.isSent = false;

@@ -13,6 +13,13 @@ export interface Attempt {
   readonly signal: AbortSignal | undefined;
   /** Request metadata, with lowercase names. */
   readonly metadata: Readonly<Record<string, string>>;
+  /** @internal Set if the endpoint pool may cancel the attempt. A signal for each call would be too slow. */
+  readonly flight?: Interruptible | undefined;
+}
+
+/** @internal Receives the transport's handle of a unary or server-streaming call. */
+export interface Interruptible {
+  call: { cancel(): void } | undefined;
 }
 
 /** A bidirectional stream of encoded messages. */
@@ -35,8 +42,8 @@ export interface Channel {
   /** True if a call would be sent immediately. */
   readonly isConnected: boolean;
   /**
-   * Set to true if the channel passes any path to its server, which enables exactly-once writes.
-   * Otherwise the client calls only etcd's methods.
+   * Set to true if the channel passes any path to its server, which enables exactly-once writes
+   * and health checks. Otherwise the client calls only etcd's methods.
    */
   readonly carriesAnyPath?: boolean;
   /** @internal Set while the member runs in this process. */

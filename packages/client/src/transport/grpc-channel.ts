@@ -114,6 +114,7 @@ class GrpcChannel implements Channel {
         };
         return client.makeUnaryRequest(path, asIs, asIs, request, metadata, callOptions(attempt), done);
       });
+      if (attempt.flight !== undefined) attempt.flight.call = call;
       const abort = (): void => call.cancel();
       onAbort(signal, abort);
     });
@@ -123,6 +124,7 @@ class GrpcChannel implements Channel {
     const { signal } = attempt;
     const metadata = this.#metadataOf(attempt);
     const call = this.#client.makeServerStreamRequest(path, asIs, asIs, request, metadata, callOptions(attempt));
+    if (attempt.flight !== undefined) attempt.flight.call = call;
     const abort = (): void => call.cancel();
     onAbort(signal, abort);
     try {

@@ -186,6 +186,7 @@ export class Http2Channel implements Channel {
     const { path, request } = unary.pending;
     const { attempt } = unary;
     const call = this.#connection!.openWithRequest(path, request, unary, attempt);
+    if (attempt.flight !== undefined) attempt.flight.call = call;
     if (attempt.signal !== undefined) unary.cancelWith(attempt.signal, call);
   }
 
@@ -227,6 +228,7 @@ export class Http2Channel implements Channel {
       request === undefined
         ? connection?.open(path, listener, attempt)
         : connection?.openWithRequest(path, request, listener, attempt);
+    if (attempt.flight !== undefined) attempt.flight.call = call;
     if (call === undefined) responses.fail(this.#unreachable());
     else if (signal?.aborted === true) cancel();
     else signal?.addEventListener('abort', cancel, { once: true });

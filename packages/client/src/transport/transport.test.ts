@@ -181,6 +181,13 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       });
     });
 
+    test('the endpoint pool can cancel a call through its flight', async () => {
+      const flight: Attempt['flight'] = { call: undefined };
+      const { port } = await serve({ unary: () => flight.call!.cancel() });
+      const error = await rejectionOf(callUnary(open(`127.0.0.1:${port}`), { flight }));
+      expect(error).toMatchObject({ status: Status.CANCELLED, sent: true });
+    });
+
     test("aborting a call rejects with the signal's reason and cancels it on the server", async () => {
       const abort = new AbortController();
       const cancelled = new Promise<void>((resolve) => {

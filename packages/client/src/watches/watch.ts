@@ -25,9 +25,8 @@ export interface WatchOptions extends KeyRange {
   /** Delivers a `created` update when the watch is accepted. */
   readonly createdNotify?: boolean;
   /**
-   * Moves the watch away from a member that has no leader, and fails it with `noLeader` if every
-   * endpoint has none or is unreachable. Default: false; as in etcd, the watch stays on its member
-   * and receives nothing until there is a leader.
+   * Fails the watch with `noLeader` if every endpoint has no leader or is unreachable. Default:
+   * false; the watch then waits for a leader. In both cases, it moves to a member that has one.
    */
   readonly requireLeader?: boolean;
   /**

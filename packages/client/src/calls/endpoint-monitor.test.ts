@@ -1,0 +1,146 @@
+import { IdentifiedWrite, Status, services } from '@quorate/proto';
+import { describe, expect, test } from 'vitest';
+import { rejection } from '../testing/fake-client.ts';
+import { FaultyCluster } from '../testing/faulty-cluster.ts';
+
+const all = ['a:1', 'b:1', 'c:1'];
+const connected = (): Promise<FaultyCluster> => new FaultyCluster(all).connect();
+
+describe.each([
+  ['leaderless', 1_000],
+  ['oneWay', 5_000],
+  ['vanished', 6_000],
+] as const)('with one %s member', (fault, timeoutMs) => {
+  test('a read in flight moves, and later ones avoid the member', async () => {
+    const cluster = await connected();
+    const { clock, client, faults } = cluster;
+    faults.set('a:1', fault);
+    await clock.settle(client.kv.get('k', {}, { timeoutMs }));
+    for (let i = 0; i < 20; i++, await clock.run(1_000)) await clock.settle(client.kv.get('k', {}, { timeoutMs: 10 }));
+    expect(cluster.endpointsOf('Range').filter((endpoint) => endpoint !== 'a:1')).toHaveLength(21);
+  });
+
+  test('a write that waits for its session moves', async () => {
+    const cluster = await connected();
+    cluster.faults.set('a:1', fault);
+    await cluster.clock.settle(cluster.client.kv.put('k', 'v', {}, { timeoutMs }));
+    expect(cluster.endpointsOf('Put')).toEqual(['b:1']);
+  });
+
+  test('a write in flight moves with its request ID', async () => {
+    const { clock, client, faults, requests } = await connected();
+    for (const _ of all) await clock.settle(client.kv.put('k', 'v'));
+    faults.set('a:1', fault);
+    await clock.settle(client.kv.put('k', 'v', {}, { timeoutMs }));
+    const { bytes } = requests.findLast(({ method }) => method === 'Put')!;
+    expect(IdentifiedWrite.decode(bytes).requestId).toMatchObject({ sequence: 2, attempt: 1 });
+  });
+});
+
+describe('a member without a leader', () => {
+  test('loses the open watch of an idle client', async () => {
+    const cluster = await connected();
+    cluster.client.watch('k');
+    await cluster.clock.run(20_000);
+    cluster.faults.set('a:1', 'leaderless');
+    await cluster.clock.run(3_500);
+    expect(cluster.endpointsOf('Watch')).toEqual(['a:1', 'b:1']);
+  });
+
+  test.each(['Lock', 'Observe'])('fails a waiting %s RPC, which is not retried', async (method) => {
+    const cluster = await connected();
+    const { clock, client, faults } = cluster;
+    const leaders = method === 'Observe' ? client.serverStream(services.election.methods.observe, {}) : undefined;
+    if (leaders !== undefined) await clock.settle(leaders.next());
+    faults.set('a:1', 'leaderless');
+    const error = await rejection(clock, leaders?.next() ?? client.rpc.lock.lock({}));
+    expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: true, endpoint: 'a:1' });
+    expect(cluster.endpointsOf(method)).toEqual(['a:1']);
+  });
+
+  test('keeps pinned calls, and those that cannot be retried', async () => {
+    const cluster = await connected();
+    const { clock, client, faults } = cluster;
+    cluster.hasSessions = false;
+    faults.set('a:1', 'leaderless');
+    const calls = [
+      client.kv.get('k', {}, { endpoint: 'a:1' }),
+      ...all.map(() => client.kv.get('k', {}, { retry: 'never' })),
+      ...all.map(() => client.kv.put('k', 'v')),
+      client.lease.timeToLive(1n),
+    ];
+    clock.after(5_000, () => faults.clear());
+    await clock.settle(Promise.all(calls));
+    const endpoints = ['Range', 'Put', 'LeaseTimeToLive'].map((method) => cluster.endpointsOf(method));
+    expect(endpoints).toEqual([['a:1', ...all], all, ['a:1', 'b:1']]);
+  });
+
+  test('is avoided after one short timeout, until it has a leader again', async () => {
+    const cluster = await connected();
+    const { clock, client, faults } = cluster;
+    faults.set('a:1', 'leaderless');
+    clock.after(10_000, () => faults.clear());
+    const outcomes = [];
+    for (let i = 0; i < 20; i++, await clock.run(1_000))
+      outcomes.push((await clock.outcome(client.kv.get('k', {}, { timeoutMs: 100 }))).status);
+    expect(outcomes.lastIndexOf('rejected')).toBe(0);
+    expect(cluster.endpointsOf('Range').slice(-3).sort()).toEqual(all);
+  });
+
+  test('serves serializable reads as soon as no other is reachable', async () => {
+    const cluster = await connected();
+    const { clock, client, faults, connections } = cluster;
+    faults.set('a:1', 'leaderless');
+    await clock.settle(client.kv.get('k'));
+    faults.set('b:1', 'vanished').set('c:1', 'vanished');
+    for (const connection of connections.slice(1)) connection.close();
+    await clock.settle(client.kv.get('k', { serializable: true }, { timeoutMs: 100 }));
+    expect(cluster.endpointsOf('Range')).toEqual(['a:1', 'b:1', 'a:1']);
+  });
+});
+
+test.each([501.5, 1_500, 30_000])('nothing moves or reconnects during an election of %d ms', async (durationMs) => {
+  const cluster = await connected();
+  const { clock, client, faults, connections } = cluster;
+  for (const endpoint of all) faults.set(endpoint, 'leaderless');
+  clock.after(durationMs, () => faults.clear());
+  client.watch('k');
+  const call = { timeoutMs: durationMs + 20 };
+  await clock.settle(Promise.all([client.kv.get('k', {}, call), client.kv.put('k', 'v', {}, call)]));
+  await clock.run(5_000);
+  expect(['Watch', 'Range', 'Put'].flatMap((method) => cluster.endpointsOf(method))).toEqual(all);
+  expect(connections).toHaveLength(3);
+});
+
+test('fast calls cause no probes, and an idle client has no timer', async () => {
+  const cluster = await connected();
+  const { clock, client } = cluster;
+  for (let i = 0; i < 10; i++, await clock.run(600)) await clock.settle(client.kv.put('k', 'v'));
+  expect([cluster.endpointsOf('Check'), clock.timerCount]).toEqual([[], 0]);
+});
+
+describe('stalled connections', () => {
+  test.each([100, 1_000, 2_000, 3_000, 4_500])('a lease survives if all are dropped after %i ms', async (afterMs) => {
+    const { clock, client, connections } = await connected();
+    const lease = client.lease.keepAlive(1n);
+    await clock.run(afterMs);
+    for (const connection of connections) connection.stall();
+    await clock.run(30_000);
+    expect(lease.isAlive).toBe(true);
+  });
+
+  test('a read waits for only one keepalive if all are dropped', async () => {
+    const { clock, client, connections } = await connected();
+    for (const connection of connections) connection.stall();
+    await clock.settle(client.kv.get('k', {}, { timeoutMs: 16_100 }));
+    expect(connections.map(({ isFinished }) => isFinished)).toEqual([true, true, true, false, false, false]);
+  });
+
+  test('a slow call finishes, and the connections that respond are kept', async () => {
+    const cluster = await connected();
+    cluster.connections[0]!.stall(8_000);
+    await cluster.clock.settle(cluster.client.kv.get('k'));
+    expect(cluster.endpointsOf('Range')).toEqual(['a:1']);
+    expect(cluster.connections.map(({ isFinished }) => isFinished)).toEqual([true, false, false, false]);
+  });
+});

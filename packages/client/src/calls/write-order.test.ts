@@ -1,0 +1,65 @@
+import { Status } from '@quorate/proto';
+import { expect, test } from 'vitest';
+import { ClosedError } from '../common/errors.ts';
+import { rejection } from '../testing/fake-client.ts';
+import { FaultyCluster } from '../testing/faulty-cluster.ts';
+import type { CallOptions } from './call-options.ts';
+
+/** A client with one endpoint and an open write session. */
+async function setup() {
+  const cluster = new FaultyCluster(['a:1']);
+  const put = (n: number, call?: CallOptions) => cluster.client.kv.put('k', `value ${n}`, {}, call);
+  const arrived = () => cluster.requests.flatMap(({ bytes }) => /value (\d)/.exec(String(bytes))?.[1] ?? []).join('');
+  await cluster.clock.settle(put(0));
+  return { ...cluster, put, arrived, first: cluster.connections[0]! };
+}
+
+test.each(['a write', 'a read', 'a watch', 'GOAWAY'])('keeps the order if %s replaces a connection', async (cause) => {
+  const { clock, client, connections, first, put, arrived } = await setup();
+  first.stall(14_000);
+  const writes = [put(1)];
+  if (cause === 'a watch') client.watch('k');
+  if (cause === 'GOAWAY') first.events.onClosed('the server is going away', undefined);
+  await clock.run(cause === 'a watch' ? 5_001 : 2_500);
+  if (cause === 'a read') await clock.settle(client.kv.get('k', {}, { timeoutMs: 100 }));
+  for (let n = 2; n < 6; n++, await clock.run(20)) writes.push(put(n));
+  writes.push(writes[0]!.then(() => put(6)));
+  expect([connections.length, first.isFinished]).toEqual([2, false]);
+  await clock.settle(Promise.all(writes));
+  expect([arrived(), first.isFinished]).toEqual(['0123456', cause !== 'GOAWAY']);
+});
+
+test('a call that times out ends the wait for a dead connection', async () => {
+  const { clock, first, put, arrived } = await setup();
+  first.stall();
+  void put(1);
+  await clock.run(2_500);
+  const error = await rejection(clock, put(2, { timeoutMs: 500 }));
+  expect(error).toMatchObject({ status: Status.DEADLINE_EXCEEDED, sent: false });
+  await clock.settle(put(3, { timeoutMs: 100 }));
+  expect(arrived()).toBe('03');
+});
+
+test('waiting writes outlast the keepalive of a dead connection', async () => {
+  const { clock, first, put, arrived } = await setup();
+  first.stall();
+  const older = put(1);
+  await clock.run(2_500);
+  await clock.settle(Promise.all([older, put(2)]));
+  expect(arrived()).toBe('012');
+});
+
+test('a waiting write fails when it is aborted, requires a leader, or its client is closed', async () => {
+  const { clock, client, faults, put, arrived } = await setup();
+  faults.set('a:1', 'leaderless');
+  void put(1);
+  await clock.run(2_500);
+  const abort = new AbortController();
+  clock.after(100, () => abort.abort('enough'));
+  expect(await rejection(clock, put(2, { signal: abort.signal }))).toBe('enough');
+  expect(await rejection(clock, put(3, { requireLeader: true, timeoutMs: 100 }))).toMatchObject({ code: 'noLeader' });
+  clock.after(100, () => client.close());
+  const closed = { reason: expect.any(ClosedError) };
+  expect(await clock.settle(Promise.allSettled([put(4), put(5)]))).toMatchObject([closed, closed]);
+  expect(arrived()).toBe('01');
+});

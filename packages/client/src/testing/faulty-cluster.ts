@@ -1,0 +1,157 @@
+/** Members and connections with network faults, below the production channel and on a manual clock. */
+import { SeededRandom } from '@quorate/base';
+import {
+  emptyBytes,
+  kvErrors,
+  LeaseKeepAliveRequest,
+  LeaseKeepAliveResponse,
+  OpenSessionResponse,
+  openSessionMethod,
+  RangeRequest,
+  Status,
+  WatchRequest,
+  WatchResponse,
+} from '@quorate/proto';
+import type { CallEnd, CallListener, RpcCall, RpcStatus } from '@quorate/rpc/client';
+import { Client } from '../client.ts';
+import { type ChannelConnection, type ConnectionEvents, Http2Channel } from '../transport/http2-channel.ts';
+import { VirtualClock } from './virtual-clock.ts';
+
+/** A `oneWay` member hears its leader but cannot reach it. A `vanished` one sends no packets. */
+export type MemberFault = 'leaderless' | 'oneWay' | 'vanished';
+
+type CallOptions = Parameters<ChannelConnection['open']>[2];
+
+const pollMs = 10;
+const keepalive = { intervalMs: 10_000, timeoutMs: 6_000 };
+
+export class FaultyCluster {
+  readonly clock: VirtualClock = new VirtualClock();
+  readonly client: Client;
+  readonly faults: Map<string, MemberFault> = new Map();
+  readonly connections: FaultyConnection[] = [];
+  /** The requests that reached a member, in order. */
+  readonly requests: { readonly endpoint: string; readonly method: string; readonly bytes: Buffer }[] = [];
+  hasSessions = true;
+
+  constructor(endpoints: readonly string[]) {
+    const { clock } = this;
+    this.client = new Client({
+      endpoints,
+      clock,
+      random: new SeededRandom(1),
+      transport: (endpoint) => {
+        const connect = (events: ConnectionEvents) => new FaultyConnection(this, endpoint.text, events);
+        return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });
+      },
+    });
+  }
+
+  /** Connects to all endpoints, and leaves the round robin at the first. */
+  async connect(): Promise<this> {
+    await this.clock.settle(Promise.all(this.client.endpoints.map((one) => this.client.maintenance.status(one))));
+    return this;
+  }
+
+  /** Returns the endpoints that received a request for `method`, in order. */
+  endpointsOf(method: string): string[] {
+    return this.requests.filter((request) => request.method === method).map(({ endpoint }) => endpoint);
+  }
+}
+
+export class FaultyConnection implements ChannelConnection {
+  readonly events: ConnectionEvents;
+  isFinished = false;
+  readonly #cluster: FaultyCluster;
+  readonly #endpoint: string;
+  readonly #calls = new Set<(status: RpcStatus, end: CallEnd) => void>();
+  /** The deliveries that a stall has delayed. */
+  #backlog: (() => void)[] | undefined;
+
+  constructor(cluster: FaultyCluster, endpoint: string, events: ConnectionEvents) {
+    this.#cluster = cluster;
+    this.#endpoint = endpoint;
+    this.events = events;
+    cluster.connections.push(this);
+    this.#deliver(events.onReady);
+  }
+
+  /** Delivers nothing for `durationMs`, or until the keepalive closes the connection. */
+  stall(durationMs?: number): void {
+    const backlog: (() => void)[] = [];
+    this.#backlog = backlog;
+    this.#cluster.clock.after(durationMs ?? keepalive.intervalMs + keepalive.timeoutMs, () => {
+      if (durationMs === undefined) return this.close();
+      this.#backlog = undefined;
+      for (const arrive of backlog) arrive();
+    });
+  }
+
+  open(path: string, listener: CallListener, { timeoutMs, metadata }: CallOptions = {}): RpcCall {
+    const { clock, requests, faults, hasSessions } = this.#cluster;
+    const method = path.slice(path.lastIndexOf('/') + 1);
+    const end = (status: RpcStatus, how: CallEnd = 'completed'): void => {
+      deadline?.cancel();
+      if (this.#calls.delete(end)) listener.onEnd(status, how);
+    };
+    const expire = (): void => end({ code: Status.DEADLINE_EXCEEDED, message: '' }, 'aborted');
+    const deadline = timeoutMs === undefined ? undefined : clock.after(timeoutMs, expire);
+    const serve = (bytes: Buffer): void => {
+      const fault = faults.get(this.#endpoint);
+      if (!this.#calls.has(end)) return;
+      if (path === openSessionMethod.path && !hasSessions) end({ code: Status.UNIMPLEMENTED, message: 'unknown' });
+      else if (fault === 'leaderless' && metadata?.['hasleader'] === 'true')
+        end({ code: Status.UNAVAILABLE, message: kvErrors.noLeader.message });
+      else if (fault !== undefined && needsLeader(method, bytes)) clock.after(pollMs, () => serve(bytes));
+      else {
+        listener.onMessage(responseTo(method, bytes));
+        if (!['Watch', 'LeaseKeepAlive', 'Observe'].includes(method)) end({ code: Status.OK, message: '' });
+      }
+    };
+    const send = (bytes: Buffer): boolean => {
+      this.#deliver(() => {
+        if (method === 'Watch' && WatchRequest.decode(bytes).createRequest === undefined) return;
+        requests.push({ endpoint: this.#endpoint, method, bytes });
+        serve(bytes);
+      });
+      return true;
+    };
+    this.#calls.add(end);
+    const cancel = (): void => end({ code: Status.CANCELLED, message: 'canceled' }, 'aborted');
+    return { send, cancel, queuedBytes: 0, end: () => {}, pause: () => {}, resume: () => {} };
+  }
+
+  openWithRequest(path: string, request: Buffer, listener: CallListener, options?: CallOptions): RpcCall {
+    const call = this.open(path, listener, options);
+    call.send(request);
+    return call;
+  }
+
+  finish(): void {
+    this.isFinished = true;
+  }
+
+  close(): void {
+    this.events.onClosed('lost', undefined);
+    for (const end of [...this.#calls]) end({ code: Status.UNAVAILABLE, message: 'lost' }, 'lost');
+  }
+
+  #deliver(arrive: () => void): void {
+    if (this.#backlog !== undefined) this.#backlog.push(arrive);
+    else if (this.#cluster.faults.get(this.#endpoint) !== 'vanished') this.#cluster.clock.after(1, arrive);
+  }
+}
+
+function needsLeader(method: string, request: Buffer): boolean {
+  if (method === 'Range') return !RangeRequest.decode(request).serializable;
+  return !['Check', 'Status', 'Watch'].includes(method);
+}
+
+function responseTo(method: string, request: Buffer): Buffer {
+  if (method === openSessionMethod.name)
+    return OpenSessionResponse.encode(OpenSessionResponse.create({ session: 1, ttlMs: 300_000 }));
+  if (method === 'Watch') return WatchResponse.encode(WatchResponse.create({ created: true }));
+  if (method !== 'LeaseKeepAlive') return emptyBytes;
+  const { id } = LeaseKeepAliveRequest.decode(request);
+  return LeaseKeepAliveResponse.encode(LeaseKeepAliveResponse.create({ id, ttl: 10 }));
+}
