@@ -4,6 +4,7 @@ import { afterEach, expect, test } from 'vitest';
 import { serveDefaults } from '../server-options.ts';
 import { serviceHandlers } from '../service-table.ts';
 import { ManualClock, Served } from '../testing/served.ts';
+import { h2Limits } from './connection-limits.ts';
 
 const largeBytes = 2_000_000;
 const methods = [
@@ -129,4 +130,25 @@ test('allows any ping rate without calls if the minimum time is 0', async () => 
   const on = await connected({ ...serveDefaults.keepalive, minTimeMs: 0 });
   for (let i = 0; i < 10; i++) await ping(on);
   expect([on.closed, on.destroyed]).toEqual([false, false]);
+});
+
+test('sends a sign of life every second during a slow upload, behind which pings would wait', async () => {
+  const on = await connected({ ...serveDefaults.keepalive, minTimeMs: 0 });
+  const stream = on.request({ ':method': 'POST', ':path': keepAlivePath, 'content-type': 'application/grpc' });
+  stream.on('error', () => {});
+  const upload = async (data: Buffer): Promise<number> => {
+    await new Promise((resolve) => stream.write(data, resolve));
+    await ping(on);
+    return h2Limits.connectionWindowBytes - on.state.remoteWindowSize!;
+  };
+  // The prefix of a message of 1 MiB.
+  await upload(Buffer.from([0, 0, 16, 0, 0]));
+
+  const unacknowledgedBytes: number[] = [];
+  for (let i = 0; i < 4; i++) {
+    clock.advance(500);
+    unacknowledgedBytes.push(await upload(Buffer.alloc(10_000)));
+  }
+
+  expect(unacknowledgedBytes).toEqual([10_005, 0, 10_000, 0]);
 });

@@ -11,7 +11,7 @@ import { ClosedStreams } from './closed-streams.ts';
 import type { ConnectionFrames, ConnectionHost } from './connection-frames.ts';
 import { FloodGuard, type H2Limits, idleFlood } from './connection-limits.ts';
 import type { FrameSink } from './frame-reader.ts';
-import { ErrorCode, Flag, FrameType, readUint31, readUint32, windowLimit } from './frames.ts';
+import { ErrorCode, Flag, FrameType, frameBytesDefault, readUint31, readUint32, windowLimit } from './frames.ts';
 import { ConnectionError, protocolError, StreamError } from './h2-errors.ts';
 import { HeaderBlock } from './header-block.ts';
 import type { Stream } from './stream.ts';
@@ -30,10 +30,17 @@ export interface StreamHost<C extends FramedStream> extends Omit<ConnectionHost,
   readonly streams: IdTable<C>;
   /** Once set, incoming frames are ignored. */
   readonly closed: boolean;
+  /** Time of the latest socket read. */
+  readonly nowMs: number;
 }
 
 /** Size of the priority fields (stream dependency and weight), which RFC 9113 deprecates. */
 const priorityBytes = 5;
+/**
+ * How often a receiver of bulk data sends a window update, at least. On a slow link, the sender's
+ * keepalive ping waits behind its data, so it needs another sign of life.
+ */
+const replenishIntervalMs = 1_000;
 
 export abstract class StreamFrames<C extends FramedStream, Host extends StreamHost<C>> implements FrameSink {
   protected readonly host: Host;
@@ -44,9 +51,11 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
   private block: HeaderBlock | undefined = undefined;
   /** Bytes of DATA since the connection's window was last replenished. */
   private receivedBytes = 0;
+  private replenishedMs: number;
 
   constructor(host: Host) {
     this.host = host;
+    this.replenishedMs = host.options.clock.nowMs();
     this.idleFrames = new FloodGuard('idle_frames', idleFlood, host.options.clock, () => this.usefulFrames());
   }
 
@@ -247,9 +256,12 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
    */
   private replenish(flowBytes: number): void {
     this.receivedBytes += flowBytes;
-    if (this.receivedBytes < this.host.limits.connectionWindowBytes / 2) return;
-    this.host.control.windowUpdate(0, this.receivedBytes);
+    const { limits, control, nowMs } = this.host;
+    const isDue = this.receivedBytes >= frameBytesDefault && nowMs - this.replenishedMs >= replenishIntervalMs;
+    if (!isDue && this.receivedBytes < limits.connectionWindowBytes / 2) return;
+    control.windowUpdate(0, this.receivedBytes);
     this.receivedBytes = 0;
+    this.replenishedMs = nowMs;
   }
 }
 

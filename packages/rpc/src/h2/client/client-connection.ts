@@ -54,6 +54,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   readonly sender: Sender;
   readonly control: ControlFrames;
   heldBytes = 0;
+  nowMs = 0;
   lastStreamId = 0;
   /** Once set, incoming frames are ignored. */
   closed = false;
@@ -333,7 +334,8 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   private onData(chunk: Buffer): void {
     if (this.closed) return;
     this.reading = true;
-    this.keepalive.onRead(this.options.clock.nowMs());
+    this.nowMs = this.options.clock.nowMs();
+    this.keepalive.onRead(this.nowMs);
     try {
       this.reader.read(chunk, this.frames);
     } catch (error) {
