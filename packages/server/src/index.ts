@@ -83,10 +83,12 @@ export {
   type PeerInfo,
   PeerRejection,
   type PeerSender,
+  type PeerStream,
   type PeerTransport,
   type RemoteInfo,
   type SnapshotChunks,
   type SnapshotStream,
+  streamOf,
 } from './peers/peer-transport.ts';
 export { peerConnectOptions } from './peers/peer-wire.ts';
 export { resolveSettings, type SettingProblem } from './resolve-settings.ts';

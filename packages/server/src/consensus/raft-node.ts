@@ -89,7 +89,7 @@ export interface RaftNodeHooks {
   sendSnapshot(message: Message): void;
   onSoftState(state: SoftState): void;
   onTick(): void;
-  /** Handles a read lease message, in order with the Raft messages of its sender. */
+  /** Handles a read lease message, in order with the other control messages of its sender. */
   onReadLease(message: Message): void;
   /** Called when the loop stops or halts. */
   onStop(): void;

@@ -1,7 +1,7 @@
 /**
  * The gRPC peer transport: a server for incoming streams and one outgoing link per peer. All
- * messages for a peer from one event loop turn are sent as one batch, before that turn's disk
- * write.
+ * messages for a peer from one event loop turn are sent as one batch per stream, before that
+ * turn's disk write.
  *
  * Links follow the member list. An unlisted member that connects is also dialed, at the address in
  * its hello, because the local list may be empty (on a new member) or stale (after a long outage).
@@ -265,10 +265,7 @@ export class GrpcPeerTransport implements PeerTransport {
   #sendTo(to: MemberId, batch: Message[]): void {
     const link = this.#links.get(to);
     if (link === undefined) this.#options.logger.debug('dropped messages to an unknown member', { to: formatId(to) });
-    else {
-      link.send(batch);
-      link.flush();
-    }
+    else link.send(batch);
   }
 
   /** Dials a member that connected to this one or was found, at URLs that may not be listed. */

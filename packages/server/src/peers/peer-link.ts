@@ -1,7 +1,8 @@
 /**
- * Sends Raft messages to one peer over a long-lived stream. A failed stream is reopened after a
+ * Sends Raft messages to one peer over a control stream and a log stream, each on its own
+ * connection: see docs/internals/peer-transport.md. If either fails, both are reopened after a
  * backoff, at the peer's next URL if it has several. In-flight messages are lost, which Raft
- * tolerates. No Raft message is sent until the peer returns its hello, so that a different
+ * tolerates. No Raft message is sent until the peer returns its hellos, so that a different
  * incarnation with the same ID never receives messages meant for the previous one.
  */
 
@@ -9,7 +10,6 @@ import { firstVersion } from '@quorate/apply';
 import type { Histogram, MemberId, Timer } from '@quorate/base';
 import { type Backoff, backoffDelayMs, formatId } from '@quorate/base';
 import {
-  Batch,
   type Hello,
   InfoRequest,
   InfoResponse,
@@ -24,13 +24,21 @@ import {
   Status,
   services,
 } from '@quorate/proto';
-import type { RpcCall, RpcConnection, RpcStatus } from '@quorate/rpc';
+import type { RpcConnection, RpcStatus } from '@quorate/rpc';
 import { OutgoingSnapshot } from './outgoing-snapshot.ts';
 import type { PeerHandles } from './peer-metrics.ts';
 import type { PeerOutage } from './peer-outage.ts';
-import type { HashQuery, LeaseQuery, PeerRejection, PeerSender, SnapshotChunks } from './peer-transport.ts';
+import {
+  type HashQuery,
+  type LeaseQuery,
+  type PeerRejection,
+  type PeerSender,
+  type PeerStream,
+  type SnapshotChunks,
+  streamOf,
+} from './peer-transport.ts';
 import { connectPeer, type PeerDependencies, parseRejection } from './peer-wire.ts';
-import { SendQueue } from './send-queue.ts';
+import { RaftStream, type RaftStreamOptions } from './raft-stream.ts';
 
 export interface PeerLinkOptions extends PeerDependencies {
   readonly peer: MemberId;
@@ -41,7 +49,7 @@ export interface PeerLinkOptions extends PeerDependencies {
   readonly outage: PeerOutage;
   /** Returns this member's applied index. */
   readonly appliedIndex: () => number;
-  /** Called when the peer accepts the stream. */
+  /** Called when the peer has accepted both streams. */
   readonly connected: () => void;
   readonly unreachable: () => void;
   /** Called when a previously connected peer refuses connections. */
@@ -56,24 +64,20 @@ export interface PeerLinkOptions extends PeerDependencies {
 const forwardingBytesMax = 8 * 1024 * 1024;
 const reconnectBackoff: Backoff = { initialMs: 50, maxMs: 1_000 };
 
-type OpenStream = {
+interface OpenStreams extends Readonly<Record<PeerStream, RaftStream>> {
   readonly at: 'open';
-  readonly call: RpcCall;
-  /** When the peer accepted the stream. Messages are queued until then. */
+  /** When the peer had accepted both streams. Messages are queued until then. */
   sinceMs: number | undefined;
-  readonly waiting: SendQueue;
-  /** Whether the stream applies backpressure. Messages are queued until it drains. */
-  isFull: boolean;
-};
-type Stream = { readonly at: 'closed' } | { readonly at: 'waiting'; readonly timer: Timer } | OpenStream;
+}
+type LinkState = { readonly at: 'closed' } | { readonly at: 'waiting'; readonly timer: Timer } | OpenStreams;
 
 export class PeerLink {
   readonly #options: PeerLinkOptions;
-  /** Created lazily, and again after it closes. */
-  #connection: RpcConnection | undefined;
+  /** Each is created lazily, and again after it closes. */
+  readonly #connections = new Map<PeerStream, RpcConnection>();
   #snapshot: OutgoingSnapshot | undefined;
   #urlAt = 0;
-  #stream: Stream = { at: 'closed' };
+  #state: LinkState = { at: 'closed' };
   #retries = 0;
   /** Whether the peer has connected since it was last reported gone. */
   #wasConnected = false;
@@ -109,9 +113,9 @@ export class PeerLink {
     return this.#program;
   }
 
-  /** When the peer accepted the current stream, or undefined if it is disconnected. */
+  /** When the peer accepted the current streams, or undefined if it is disconnected. */
   get connectedSinceMs(): number | undefined {
-    return this.#stream.at === 'open' ? this.#stream.sinceMs : undefined;
+    return this.#state.at === 'open' ? this.#state.sinceMs : undefined;
   }
 
   /** How far the peer's clock is ahead of the local clock, if known. */
@@ -128,50 +132,46 @@ export class PeerLink {
   /** Skips the reconnect backoff, because the peer just connected to this member. */
   called(): void {
     this.#retries = 0;
-    if (this.#stream.at !== 'waiting') return;
-    this.#stream.timer.cancel();
+    if (this.#state.at !== 'waiting') return;
+    this.#state.timer.cancel();
     this.#open();
   }
 
   /** Whether a request forwarded to the peer now would be sent promptly. */
   get takesRequests(): boolean {
-    const stream = this.#stream;
-    return stream.at === 'open' && stream.sinceMs !== undefined && stream.waiting.sizeBytes <= forwardingBytesMax;
+    const state = this.#state;
+    return state.at === 'open' && state.sinceMs !== undefined && state.log.queue.sizeBytes <= forwardingBytesMax;
   }
 
   /**
-   * Queues messages. Drops them and reports the peer unreachable if there is no stream or the queue
-   * is full.
+   * Sends or queues messages. Drops them and reports the peer unreachable if there are no streams or
+   * a queue is full.
    */
   send(messages: readonly Message[]): void {
-    const stream = this.#stream;
-    if (stream.at !== 'open') {
+    const state = this.#state;
+    if (state.at !== 'open') {
       this.#dropped(messages.length);
       return;
     }
-    const droppedCount = stream.waiting.add(messages);
+    let droppedCount = 0;
+    for (const message of messages) droppedCount += state[streamOf(message)].queue.add(message);
     if (droppedCount > 0) this.#dropped(droppedCount);
-    this.#writeWaiting(stream);
-  }
-
-  /** Writes buffered messages now instead of at the end of the event loop turn. */
-  flush(): void {
-    this.#connection?.flush();
+    if (state.sinceMs !== undefined) flush(state);
   }
 
   async forwardLease(query: LeaseQuery, timeoutMs: number): Promise<PeerLeaseResponse> {
     const request = PeerLeaseRequest.encode(PeerLeaseRequest.create({ ...query, hello: this.#options.hello() }));
-    return PeerLeaseResponse.decode(await this.#connect().unary(methods.lease.path, request, timeoutMs));
+    return PeerLeaseResponse.decode(await this.#connect('control').unary(methods.lease.path, request, timeoutMs));
   }
 
   async forwardPromote(id: MemberId, timeoutMs: number): Promise<PeerPromoteResponse> {
     const request = PeerPromoteRequest.encode(PeerPromoteRequest.create({ id, hello: this.#options.hello() }));
-    return PeerPromoteResponse.decode(await this.#connect().unary(methods.promote.path, request, timeoutMs));
+    return PeerPromoteResponse.decode(await this.#connect('control').unary(methods.promote.path, request, timeoutMs));
   }
 
   async fetchHash(query: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
     const request = PeerHashRequest.encode(PeerHashRequest.create({ ...query, hello: this.#options.hello() }));
-    return PeerHashResponse.decode(await this.#connect().unary(methods.hash.path, request, timeoutMs));
+    return PeerHashResponse.decode(await this.#connect('control').unary(methods.hash.path, request, timeoutMs));
   }
 
   /**
@@ -180,7 +180,7 @@ export class PeerLink {
    */
   async ping(timeoutMs: number): Promise<number> {
     const request = InfoRequest.encode(InfoRequest.create({ hello: this.#options.hello() }));
-    const response = InfoResponse.decode(await this.#connect().unary(methods.info.path, request, timeoutMs));
+    const response = InfoResponse.decode(await this.#connect('control').unary(methods.info.path, request, timeoutMs));
     const { appliedIndex, storeInUseBytes, hello, unixMs } = response;
     const behind = Math.max(0, this.#options.appliedIndex() - appliedIndex);
     this.#options.metrics.reported({ behind, storeInUseBytes, version: hello?.program || firstVersion });
@@ -201,16 +201,20 @@ export class PeerLink {
 
   stop(): void {
     this.#stopped = true;
-    if (this.#stream.at === 'waiting') this.#stream.timer.cancel();
+    if (this.#state.at === 'waiting') this.#state.timer.cancel();
     if (this.connectedSinceMs !== undefined) this.#options.metrics.disconnected();
-    this.#stream = { at: 'closed' };
+    this.#state = { at: 'closed' };
     this.#snapshot?.cancel();
-    this.#connection?.close();
+    this.#closeConnections();
   }
 
-  #connect(): RpcConnection {
-    if (this.#connection === undefined || this.#connection.isClosed) this.#connection = this.#newConnection();
-    return this.#connection;
+  #connect(kind: PeerStream): RpcConnection {
+    if (this.#connections.get(kind)?.isClosed !== false) this.#connections.set(kind, this.#newConnection());
+    return this.#connections.get(kind)!;
+  }
+
+  #closeConnections(): void {
+    for (const connection of [...this.#connections.values()]) connection.close();
   }
 
   #newConnection(): RpcConnection {
@@ -223,35 +227,30 @@ export class PeerLink {
 
   #open(): void {
     if (this.#stopped) return;
-    const connection = this.#tryConnect();
-    if (connection === undefined) return;
-    const call = connection.open(methods.raft.path, {
-      // The peer's only message on this stream is its hello, which accepts the stream.
-      onMessage: (bytes) => this.#accepted(stream, Batch.decode(bytes).hello),
-      onEnd: (status) => this.#broken(stream, status),
-      onDrain: () => {
-        stream.isFull = false;
-        this.#writeWaiting(stream);
-      },
-    });
-    const stream: OpenStream = {
-      at: 'open',
-      call,
-      sinceMs: undefined,
-      waiting: new SendQueue(),
-      isFull: false,
+    const connections = this.#tryConnect();
+    if (connections === undefined) return;
+    const options: RaftStreamOptions = {
+      hello: this.#options.hello(),
+      sentBytes: this.#options.metrics.sentBytes,
+      onAccepted: () => this.#accepted(streams),
+      onEnd: (status) => this.#broken(streams, status),
     };
-    this.#stream = stream;
-    this.#write(stream, { hello: this.#options.hello(), messages: [] });
+    const streams: OpenStreams = {
+      at: 'open',
+      control: new RaftStream('control', connections.control, options),
+      log: new RaftStream('log', connections.log, options),
+      sinceMs: undefined,
+    };
+    this.#state = streams;
   }
 
   /**
    * Treats a URL that cannot be dialed, such as https without certificates, as an unreachable peer.
    * This must not throw, because any client that may add members can choose such a URL.
    */
-  #tryConnect(): RpcConnection | undefined {
+  #tryConnect(): Record<PeerStream, RpcConnection> | undefined {
     try {
-      return this.#connect();
+      return { control: this.#connect('control'), log: this.#connect('log') };
     } catch (error) {
       this.#options.outage.failed(this.#url, error instanceof Error ? error.message : String(error));
       this.#openLater();
@@ -260,8 +259,15 @@ export class PeerLink {
     }
   }
 
-  #accepted(stream: OpenStream, hello: Hello | undefined): void {
-    if (hello === undefined || this.#stream !== stream || stream.sinceMs !== undefined) return;
+  #accepted(streams: OpenStreams): void {
+    if (this.#state !== streams || streams.sinceMs !== undefined) return;
+    const [hello, logHello] = [streams.control.peerHello, streams.log.peerHello];
+    if (hello === undefined || logHello === undefined) return;
+    if (hello.incarnation !== logHello.incarnation) {
+      this.#broken(streams, { code: Status.UNAVAILABLE, message: 'the address leads to two members with the same ID' });
+      this.#closeConnections();
+      return;
+    }
     const { logger, peer, clock, connected, rejectionOf, metrics, outage } = this.#options;
     this.#incarnation = hello.incarnation;
     this.#version = hello.version;
@@ -273,28 +279,15 @@ export class PeerLink {
       // The link retries every second, so log only changes.
       if (isNew) logger.warn('refusing to communicate with a member', { peer: formatId(peer), reason: rejection });
       this.#retries = Number.POSITIVE_INFINITY;
-      stream.call.cancel();
+      streams.control.cancel();
       return;
     }
-    stream.sinceMs = clock.nowMs();
+    streams.sinceMs = clock.nowMs();
     metrics.connected();
     outage.over(this.#url);
     this.#retries = 0;
-    this.#writeWaiting(stream);
+    flush(streams);
     connected();
-  }
-
-  /** Writes queued messages until the stream is full. Resumes on drain, in a later turn. */
-  #writeWaiting(stream: OpenStream): void {
-    while (stream.sinceMs !== undefined && !stream.isFull && stream.waiting.count > 0) {
-      this.#write(stream, { hello: undefined, messages: stream.waiting.takeBatch() });
-    }
-  }
-
-  #write(stream: OpenStream, batch: Batch): void {
-    const bytes = Batch.encode(batch);
-    this.#options.metrics.sentBytes.add(bytes.length);
-    stream.isFull = !stream.call.send(bytes);
   }
 
   #dropped(count: number): void {
@@ -302,20 +295,23 @@ export class PeerLink {
     this.#options.unreachable();
   }
 
-  #broken(stream: OpenStream, status: RpcStatus): void {
-    if (this.#stream !== stream || this.#stopped) return;
+  #broken(streams: OpenStreams, status: RpcStatus): void {
+    if (this.#state !== streams || this.#stopped) return;
     const { clock, unreachable, gone, refused, metrics, outage } = this.#options;
-    const wasConnected = stream.sinceMs !== undefined;
+    const wasConnected = streams.sinceMs !== undefined;
     if (wasConnected) metrics.disconnected();
     const reason = status.message === '' ? 'closed by peer' : status.message;
     if (wasConnected) outage.lost(this.#url, reason);
     else outage.failed(this.#url, reason);
     // Redial a long-lived peer immediately: a refused connection shows that its process died.
-    const isSudden = stream.sinceMs !== undefined && clock.nowMs() - stream.sinceMs > reconnectBackoff.maxMs;
-    if (isSudden) this.#stream = { at: 'waiting', timer: clock.after(0, () => this.#open()) };
+    const isSudden = streams.sinceMs !== undefined && clock.nowMs() - streams.sinceMs > reconnectBackoff.maxMs;
+    if (isSudden) this.#state = { at: 'waiting', timer: clock.after(0, () => this.#open()) };
     else this.#openLater();
+    // A surviving connection is reused, so that new proposals cannot overtake those in its socket.
+    streams.control.cancel();
+    streams.log.cancel();
     if (!wasConnected) this.#useNextUrl();
-    if (stream.waiting.count > 0) metrics.sendFailures.add(stream.waiting.count);
+    metrics.sendFailures.add(streams.control.queue.count + streams.log.queue.count);
     unreachable();
     const rejection = parseRejection(status);
     if (rejection !== undefined) refused(rejection);
@@ -327,7 +323,7 @@ export class PeerLink {
 
   #openLater(): void {
     const delayMs = backoffDelayMs(reconnectBackoff, this.#retries++);
-    this.#stream = { at: 'waiting', timer: this.#options.clock.after(delayMs, () => this.#open()) };
+    this.#state = { at: 'waiting', timer: this.#options.clock.after(delayMs, () => this.#open()) };
   }
 
   /** Switches to the peer's next URL, which may use a different network. */
@@ -335,12 +331,16 @@ export class PeerLink {
     const at = (this.#urlAt + 1) % this.#options.urls.length;
     if (at === this.#urlAt) return;
     this.#urlAt = at;
-    this.#connection?.close();
-    this.#connection = undefined;
+    this.#closeConnections();
   }
 }
 
 const { methods } = services.peer;
+
+function flush({ control, log }: OpenStreams): void {
+  control.flush();
+  log.flush();
+}
 
 /**
  * Whether the peer's host reported that the port is closed. Unlike a timeout, this cannot be

@@ -1,6 +1,6 @@
 /**
  * The peer transport interface, which the simulator also implements. Delivery is at-most-once, and
- * ordered per direction within a connection; Raft tolerates loss. Snapshots use a separate stream
+ * ordered only within a {@link PeerStream}; Raft tolerates loss. Snapshots use a separate stream
  * with its own flow control.
  */
 import type { ClusterId, MemberId } from '@quorate/base';
@@ -18,6 +18,10 @@ import type {
   PeerPromoteResponse,
   StartingMember,
 } from '@quorate/proto';
+import { MessageType } from '@quorate/proto';
+
+/** The two streams to a peer. Messages on the control stream never wait behind log entries. */
+export type PeerStream = 'control' | 'log';
 
 /** Identifies the sender of messages. The receiver rejects them on a mismatch. */
 export interface PeerIdentity {
@@ -195,7 +199,7 @@ export interface PeerTransport {
   /** Returns the URLs, listed or not, that connected members announced when they called, or were found at. */
   announcedUrls?(): string[];
   /**
-   * Sends messages without waiting, as one batch per peer. Dropped messages are reported through
+   * Sends messages without waiting, as one batch per stream. Dropped messages are reported through
    * `unreachable`.
    */
   send(messages: readonly Message[]): void;
@@ -241,4 +245,11 @@ export interface PeerSender {
   readonly program?: string;
   /** The epoch of the sender's cluster. Absent or 0 if it is unknown. */
   readonly epoch?: number | undefined;
+}
+
+/** Returns the stream that carries a message. See docs/internals/peer-transport.md. */
+export function streamOf({ type }: Pick<Message, 'type'>): PeerStream {
+  const followsLog =
+    type === MessageType.MSG_APP || type === MessageType.MSG_PROP || type === MessageType.MSG_TIMEOUT_NOW;
+  return followsLog ? 'log' : 'control';
 }
