@@ -6,7 +6,8 @@
 import { release } from '@quorate/apply';
 import { formatId, type MemberId, type Random } from '@quorate/base';
 import { Message, MessageType, type StartingMember } from '@quorate/proto';
-import type { DiscoveryHandler, PeerAddress, PeerHandler, PeerIdentity, PeerSender } from '@quorate/server';
+import type { DiscoveryHandler, PeerAddress, PeerHandler, PeerIdentity, PeerSender, PeerStream } from '@quorate/server';
+import { streamOf } from '@quorate/server';
 import type { Scheduler } from '../scheduler.ts';
 import { getOrInsert } from './maps.ts';
 import type { SimProcess } from './process.ts';
@@ -21,6 +22,8 @@ export type NetworkFaults = typeof normalNetwork;
 export interface LinkFaults {
   readonly isCut: boolean;
   readonly delayMs: number;
+  /** Further delay of the log stream, as behind a large entry. */
+  readonly logDelayMs: number;
 }
 
 interface Host {
@@ -84,8 +87,8 @@ export class SimNetwork {
   readonly #links = new Map<string, Map<string, LinkFaults>>();
   readonly #sendListeners: SendListener[] = [];
   readonly #deliveryListeners: DeliveryListener[] = [];
-  /** Arrival time of the last in-order message on each directed link. */
-  readonly #arrivalsMs = new Map<MemberId, Map<MemberId, number>>();
+  /** Arrival time of the last in-order message on each stream of each directed link. */
+  readonly #arrivalsMs = new Map<MemberId, Map<MemberId, Record<PeerStream, number>>>();
   readonly sentEntries: SentEntries = new SentEntries();
   /**
    * Whether an operator may have split the history, so that members reuse terms, indexes and
@@ -135,7 +138,10 @@ export class SimNetwork {
   /** Disturbs one direction between two hosts, regardless of which members run on them. */
   disturbLink(from: string, to: string, faults: Partial<LinkFaults>): void {
     const outbound = this.#links.get(from) ?? new Map<string, LinkFaults>();
-    this.#links.set(from, outbound.set(to, { isCut: false, delayMs: 0, ...outbound.get(to), ...faults }));
+    this.#links.set(
+      from,
+      outbound.set(to, { isCut: false, delayMs: 0, logDelayMs: 0, ...outbound.get(to), ...faults }),
+    );
   }
 
   /** Undoes {@link disturbLink} for all links. */
@@ -234,13 +240,13 @@ export class SimNetwork {
       if (this.#random.below(4) === 0) onLost();
       return;
     }
-    this.#deliver(from, message.to, bytes);
+    this.#deliver(from, message.to, streamOf(message), bytes);
     // Real peer streams never duplicate messages, and a forwarded proposal is the only message that
     // raft does not deduplicate.
     const repeats = message.type !== MessageType.MSG_PROP && this.#random.below(1000) < duplicatePerMille;
     if (!repeats) return;
     this.sentEntries.disturbed(from, message.to);
-    this.#deliver(from, message.to, bytes);
+    this.#deliver(from, message.to, streamOf(message), bytes);
   }
 
   /**
@@ -290,10 +296,10 @@ export class SimNetwork {
     return this.reaches(from, to) ? this.#endpoints.get(to) : undefined;
   }
 
-  #deliver(from: MemberId, to: MemberId, bytes: Buffer): void {
+  #deliver(from: MemberId, to: MemberId, stream: PeerStream, bytes: Buffer): void {
     const sender = this.#endpoints.get(from);
     const lost = (): void => this.sentEntries.disturbed(from, to);
-    this.scheduler.after(this.#streamDelay(from, to), () => {
+    this.scheduler.after(this.#streamDelay(from, to, stream), () => {
       const target = this.#endpoints.get(to);
       if (target === undefined || this.#isCut(from, to)) {
         lost();
@@ -313,8 +319,8 @@ export class SimNetwork {
     });
   }
 
-  /** Returns the delay of a message sent now, which normally arrives after all earlier ones. */
-  #streamDelay(from: MemberId, to: MemberId): number {
+  /** Returns the delay of a message sent now, which normally arrives after all earlier ones of its stream. */
+  #streamDelay(from: MemberId, to: MemberId, stream: PeerStream): number {
     const { nowMs } = this.scheduler;
     if (this.#isDetour()) {
       this.sentEntries.disturbed(from, to);
@@ -322,16 +328,21 @@ export class SimNetwork {
     }
     // A leader probes again for each heartbeat that a slow link holds.
     if (this.linkDelayMs(from, to) > 0) this.sentEntries.disturbed(from, to);
-    const arrivalsMs = this.#arrivalsMs.get(from) ?? new Map<MemberId, number>();
-    const previousMs = arrivalsMs.get(to) ?? 0;
-    const arrivalMs = Math.max(nowMs + this.linkDelayMs(from, to) + this.#directDelay(), previousMs + leastGapMs);
-    this.#arrivalsMs.set(from, arrivalsMs.set(to, arrivalMs));
-    return arrivalMs - nowMs;
+    const outbound = getOrInsert(this.#arrivalsMs, from, () => new Map<MemberId, Record<PeerStream, number>>());
+    const arrivalsMs = getOrInsert(outbound, to, () => ({ control: 0, log: 0 }));
+    const backlogMs = stream === 'log' ? (this.#faultsOf(from, to)?.logDelayMs ?? 0) : 0;
+    const delayMs = this.linkDelayMs(from, to) + backlogMs + this.#directDelay();
+    arrivalsMs[stream] = Math.max(nowMs + delayMs, arrivalsMs[stream] + leastGapMs);
+    return arrivalsMs[stream] - nowMs;
   }
 
   linkDelayMs(from: MemberId, to: MemberId): number {
+    return this.#faultsOf(from, to)?.delayMs ?? 0;
+  }
+
+  #faultsOf(from: MemberId, to: MemberId): LinkFaults | undefined {
     const outbound = this.#links.get(this.#endpoints.get(from)?.home ?? '');
-    return outbound?.get(this.#endpoints.get(to)?.home ?? '')?.delayMs ?? 0;
+    return outbound?.get(this.#endpoints.get(to)?.home ?? '');
   }
 
   /** Simulates one of a member's periodic attempts to connect to a peer. */

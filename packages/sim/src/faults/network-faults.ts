@@ -48,7 +48,11 @@ function slowLink(context: FaultContext): string | undefined {
   const { victim, random, cluster } = context;
   const delayMs = logUniform(random, 10, 3 * cluster.config.electionMs);
   const links = linksBetween([victim], cluster.members).filter(() => chance(random, 50));
-  return disturb(context, links, { delayMs }, `the links ${describeLinks(links)} have ${delayMs} ms of delay`);
+  const text = `the links ${describeLinks(links)} have`;
+  if (chance(random, 50)) return disturb(context, links, { delayMs }, `${text} ${delayMs} ms of delay`);
+  // A delayed leadership transfer must arrive before a leader counts as stable.
+  const logDelayMs = Math.ceil(delayMs / 2);
+  return disturb(context, links, { logDelayMs }, `${text} ${logDelayMs} ms of delay for log entries`);
 }
 
 /** Makes a follower lag behind the others for a long time, but too little to cause an election. */
