@@ -146,8 +146,22 @@ export interface PinnedRows {
 export interface Defragmentation {
   readonly sizeBytesBefore: number;
   readonly sizeBytes: number;
+  /** By how much the bytes in use fell. */
+  readonly freedBytes: number;
   /** Number of rows copied, across all buckets. */
   readonly rows: number;
+}
+
+/** A background defragmentation gives way to other users of the disk's space. */
+export type DefragmentPriority = 'foreground' | 'background';
+
+/** The copy that a defragmentation is writing. Without one, it is empty and its methods do nothing. */
+export interface RunningCopy {
+  readonly sizeBytes: number;
+  /** Stops pausing between batches. */
+  expedite(): void;
+  /** Fails a background defragmentation with `reason`, unless it is in its final steps. */
+  giveWay(reason: string): void;
 }
 
 export interface Backend {
@@ -219,9 +233,13 @@ export interface Backend {
    * Reclaims free pages by incrementally copying the store while it stays online, and then swapping
    * in the copy. Open views are unaffected, and concurrent calls share one run. Resolves with
    * undefined if the backend is closed first. Rejects with DefragmentError, leaving the store
-   * unchanged, if the copy does not fit or cannot be written.
+   * unchanged, if the copy does not fit or cannot be written. A foreground call, the default, waits
+   * for a background run instead of sharing it.
    */
-  defragment(clock: Clock): Promise<Defragmentation | undefined>;
+  defragment(clock: Clock, priority?: DefragmentPriority): Promise<Defragmentation | undefined>;
+  readonly runningCopy: RunningCopy;
+  /** Estimates by how much a defragmentation would reduce the bytes in use. Its cost does not grow with the store. */
+  estimateGapBytes(clock: Clock): Promise<number>;
   /** Pins the committed rows for other threads. Returns undefined for an in-memory store. */
   pinRows(): PinnedRows | undefined;
   /**

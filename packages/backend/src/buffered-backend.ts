@@ -11,6 +11,7 @@ import type {
   BackendView,
   Commit,
   Defragmentation,
+  DefragmentPriority,
   ManyPuts,
   PinnedRows,
   Row,
@@ -19,9 +20,10 @@ import type {
   RowSize,
   RowSource,
   RowVisit,
+  RunningCopy,
 } from './backend.ts';
 import type { Bucket } from './buckets.ts';
-import { type Copies, Defragmenter } from './defragmenter.ts';
+import { type Copies, copyReserveBytesMin, Defragmenter } from './defragmenter.ts';
 import type { Engine } from './engine.ts';
 import { type RowCursor, takeRows, visitRows } from './row-cursor.ts';
 import { checkViewLimit, endangersDisk, ViewCanceledError, type ViewUser } from './view-limit.ts';
@@ -194,9 +196,22 @@ export class BufferedBackend implements Backend {
     return this.#engine.sizeInUseBytes();
   }
 
-  async defragment(clock: Clock): Promise<Defragmentation | undefined> {
+  async defragment(clock: Clock, priority: DefragmentPriority = 'foreground'): Promise<Defragmentation | undefined> {
     this.#assertOpen();
-    return this.#defragmenter.run(clock);
+    return this.#defragmenter.run(clock, priority);
+  }
+
+  get runningCopy(): RunningCopy {
+    return this.#defragmenter;
+  }
+
+  async estimateGapBytes(clock: Clock): Promise<number> {
+    const pin = this.pinRows();
+    try {
+      return (await this.#engine.estimateGapBytes?.(clock)) ?? 0;
+    } finally {
+      pin?.close();
+    }
   }
 
   pinRows(): PinnedRows | undefined {
@@ -302,15 +317,20 @@ export class BufferedBackend implements Backend {
     const { freeBytes: measure } = this.#options;
     if (measure === undefined) return;
     const engine = this.#engine;
-    // The file of a replaced engine no longer grows.
     const views = [...this.#views].filter(
-      (view) => view.engine === engine && engine.sizeBytes() > view.openedAtSizeBytes,
+      (view) => view.engine !== engine || engine.sizeBytes() > view.openedAtSizeBytes,
     );
     if (views.length === 0) return;
+    const { canGiveWay } = this.#defragmenter;
     // A file system that cannot report its free space must not fail backups.
     const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
-    if (!endangersDisk(engine.sizeBytes() - engine.sizeInUseBytes(), freeBytes)) return;
-    for (const view of views) if (this.#views.has(view)) view.cancel();
+    for (const view of views) {
+      // A view of a replaced file holds all of it, but may use the space down to where the copy would have stopped.
+      const heldBytes = view.engine === engine ? engine.sizeBytes() - engine.sizeInUseBytes() : copyReserveBytesMin;
+      if (!this.#views.has(view) || !endangersDisk(heldBytes, freeBytes)) continue;
+      if (canGiveWay) this.#defragmenter.giveWay('a backup, snapshot or hash check needs the remaining disk space');
+      else view.cancel();
+    }
   }
 
   #fail(commit: PendingCommit, error: unknown): void {

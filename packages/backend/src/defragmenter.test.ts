@@ -8,12 +8,14 @@ import { ManualClock } from '@quorate/base/testing';
 import { afterEach, describe, expect, test } from 'vitest';
 import type { Backend, BackendFactory } from './backend.ts';
 import { buckets } from './buckets.ts';
-import { DefragmentError } from './defragmenter.ts';
+import { copyReserveBytesMin, DefragmentError } from './defragmenter.ts';
 import { formatBucket, formatKey, requireMinimumVersion } from './format.ts';
 import { lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
 import { MemoryBackendFactory } from './memory/memory-backend.ts';
 import { batchIn, faultIn, stageBatch } from './testing/batches.ts';
 import { HurriedClock } from './testing/hurried-clock.ts';
+import { quietFactory } from './testing/quiet-factory.ts';
+import { ViewCanceledError } from './view-limit.ts';
 
 const directories: string[] = [];
 afterEach(async () => {
@@ -199,4 +201,63 @@ test('opening a store removes files left by a crash', async () => {
   expect(existsSync(join(directory, 'db.defrag'))).toBe(true);
   await (await factory.open('db')).close();
   expect(readdirSync(directory).filter((name) => name.includes('defrag'))).toEqual([]);
+});
+
+describe('a background defragmentation', () => {
+  const gibibyte = 1024 ** 3;
+
+  test('does not fail a foreground one when it gives way', async () => {
+    const crash: CrashPoints = {
+      hit: (name) => void (name === 'defragBeforeCopy' && queueMicrotask(() => backend.runningCopy.giveWay('needed'))),
+    };
+    const backend = await new MemoryBackendFactory({ crash }).open('db');
+    await fragment(backend);
+    const clock = new HurriedClock();
+    const outcomes = await Promise.allSettled([backend.defragment(clock, 'background'), backend.defragment(clock)]);
+    expect(outcomes).toMatchObject([{ reason: expect.any(DefragmentError) }, { value: { rows: 500 } }]);
+  });
+
+  test('gives its disk space to a view that would be canceled', async () => {
+    const directory = await newDirectory();
+    const hasCopy = (): boolean => existsSync(join(directory, 'db.defrag'));
+    const freeBytes = async (): Promise<number> => (hasCopy() ? copyReserveBytesMin : gibibyte);
+    const backend = await quietFactory(directory, { freeBytes }).open('db');
+    await fragment(backend);
+    backend.put(buckets.key, 'large', Buffer.alloc(copyReserveBytesMin));
+    const view = await backend.openView();
+    const clock = new ManualClock();
+    let outcome: unknown;
+    backend.defragment(clock, 'background').catch((error: unknown) => (outcome = error));
+    await expect.poll(() => backend.runningCopy.sizeBytes).toBeGreaterThan(0);
+
+    backend.put(buckets.key, 'large', Buffer.alloc(4_000_000));
+    await backend.commit().done;
+    const advanced = (): string => {
+      clock.advance(1_000);
+      return String(outcome);
+    };
+
+    await expect.poll(advanced, { interval: 1, timeout: 30_000 }).toContain('needs the remaining disk space');
+    expect([hasCopy(), view.range(buckets.key, { from: '', to: 'a' }).length]).toEqual([false, 500]);
+    await backend.close();
+  }, 60_000);
+
+  test('leaves the replaced file to a view, until the disk is almost full', async () => {
+    let freeBytes = gibibyte;
+    const backend = await quietFactory(await newDirectory(), { freeBytes: async () => freeBytes }).open('db');
+    await fragment(backend);
+    const view = await backend.openView();
+    await backend.defragment(new HurriedClock(), 'background');
+    const readWith = async (bytes: number): Promise<unknown> => {
+      freeBytes = bytes;
+      for (const key of ['a', 'b']) {
+        backend.put(buckets.key, key, Buffer.of(1));
+        await backend.commit().done;
+      }
+      return view.range(buckets.key, { from: '' });
+    };
+    expect(await readWith(copyReserveBytesMin)).toHaveLength(500);
+    await expect(readWith(copyReserveBytesMin - 1)).rejects.toThrow(ViewCanceledError);
+    await backend.close();
+  });
 });

@@ -14,10 +14,16 @@
  * old or the new store, which are equal.
  */
 import { type Clock, CorruptionError, type CrashPoints, StorageError } from '@quorate/base';
-import type { Defragmentation } from './backend.ts';
+import type { Defragmentation, DefragmentPriority, RunningCopy } from './backend.ts';
 import type { Engine } from './engine.ts';
 import { StoreCopy } from './store-copy.ts';
 import type { ChangeSet } from './write-buffer.ts';
+
+/**
+ * The copy is abandoned if free space drops below this, because the member exits if the store or
+ * the WAL runs out of space.
+ */
+export const copyReserveBytesMin: number = 32 * 1024 * 1024;
 
 /** The copy could not be completed. The store is unchanged. */
 export class DefragmentError extends Error {
@@ -56,9 +62,9 @@ export interface DefragmentHost {
   fail(error: unknown): void;
 }
 
-export class Defragmenter {
+export class Defragmenter implements RunningCopy {
   readonly #host: DefragmentHost;
-  #running: Promise<Defragmentation | undefined> | undefined;
+  #running: { readonly done: Promise<Defragmentation | undefined>; readonly priority: DefragmentPriority } | undefined;
   #copying: StoreCopy | undefined;
   #cancelled = false;
 
@@ -66,12 +72,33 @@ export class Defragmenter {
     this.#host = host;
   }
 
-  /** Defragments the store. Concurrent calls share one run. Resolves with undefined if canceled. */
-  run(clock: Clock): Promise<Defragmentation | undefined> {
-    this.#running ??= this.#run(clock).finally(() => {
+  /** See {@link Backend.defragment}. Resolves with undefined if canceled. */
+  async run(clock: Clock, priority: DefragmentPriority): Promise<Defragmentation | undefined> {
+    // A background run may give way, and may already have copied the rows that this caller has just removed.
+    while (priority === 'foreground' && this.#running?.priority === 'background')
+      await this.#running.done.catch(() => {});
+    const finished = (): void => {
       this.#running = undefined;
-    });
-    return this.#running;
+    };
+    this.#running ??= { done: this.#run(clock).finally(finished), priority };
+    return this.#running.done;
+  }
+
+  /** Whether a background run is in progress, or is still removing its copy. */
+  get canGiveWay(): boolean {
+    return this.#running?.priority === 'background';
+  }
+
+  get sizeBytes(): number {
+    return this.#copying?.sizeBytes ?? 0;
+  }
+
+  expedite(): void {
+    this.#copying?.expedite();
+  }
+
+  giveWay(reason: string): void {
+    if (this.canGiveWay) this.#copying?.fail(new StorageError('backend', 'write', reason));
   }
 
   /** Records changes that the live store has committed. */
@@ -86,7 +113,7 @@ export class Defragmenter {
   async cancel(): Promise<void> {
     this.#cancelled = true;
     this.#copying?.cancel();
-    await this.#running?.catch(() => {});
+    await this.#running?.done.catch(() => {});
   }
 
   async #run(clock: Clock): Promise<Defragmentation | undefined> {
@@ -105,7 +132,9 @@ export class Defragmenter {
       if (!isComplete) await copies.discard(copy);
       this.#host.releaseCommits();
     }
-    return isComplete ? { sizeBytesBefore, sizeBytes: copy.sizeBytes(), rows: copy.rowCount() } : undefined;
+    if (!isComplete) return undefined;
+    const freedBytes = source.sizeInUseBytes() - copy.sizeInUseBytes();
+    return { sizeBytesBefore, sizeBytes: copy.sizeBytes(), freedBytes, rows: copy.rowCount() };
   }
 
   /** Copies the store. Resolves with true once `copy` equals `source` and commits are paused. */

@@ -2,7 +2,7 @@
  * The storage engine interface under BufferedBackend. An engine holds committed rows and writes one
  * batch at a time. BufferedBackend handles staging, read overlays and commit ordering.
  */
-import type { Key } from '@quorate/base';
+import type { Clock, Key } from '@quorate/base';
 import type { BackendView, Commit, PinnedRows, RowRange } from './backend.ts';
 import type { Bucket } from './buckets.ts';
 import type { RowCursor } from './row-cursor.ts';
@@ -24,6 +24,8 @@ export interface Engine {
   write(changes: ChangeSet): Commit;
   sizeBytes(): number;
   sizeInUseBytes(): number;
+  /** See {@link Backend.estimateGapBytes}. The rows must stay pinned. An engine without gaps may omit it. */
+  estimateGapBytes?(clock: Clock): Promise<number>;
   /** Returns the number of committed rows in all buckets. */
   rowCount(): number;
   /** Opens a view of the committed rows. It must not be used after the engine closes. */

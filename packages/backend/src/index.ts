@@ -5,6 +5,7 @@ export type {
   ByteRange,
   Commit,
   Defragmentation,
+  DefragmentPriority,
   ManyPuts,
   OpenScan,
   PinnedRows,

@@ -57,6 +57,8 @@ export class StoreCopy {
   #catchingUp: Iterator<[bucketId: number, key: Key, change: Change]> = [][Symbol.iterator]();
   #copiedBytes = 0;
   #cancelled = false;
+  #isExpedited = false;
+  #failure: StorageError | undefined;
 
   constructor(options: StoreCopyOptions) {
     this.#options = options;
@@ -86,13 +88,15 @@ export class StoreCopy {
       if (batch.count > 0) await copy.write(batch).durable;
       const tookMs = clock.nowMs() - startedMs;
       this.#copiedBytes += batch.bytes;
+      if (this.#failure !== undefined) throw this.#failure;
       if (this.#atEnd && this.#missed.count <= remainderCount) return !this.#cancelled;
       if (this.#copiedBytes > chaseFactor * firstBytes + bulkBatchBytes) {
         const missingBytes = source.sizeInUseBytes() - copy.sizeInUseBytes() + this.#missed.bytes;
         if (missingBytes <= remainderBytesMax) return !this.#cancelled;
         throw new StorageError('backend', 'write', 'the store is written to faster than it can be copied');
       }
-      if (this.#copiedBytes <= firstBytes) await sleep(clock, Math.max(pauseMsMin, pauseFactor * tookMs));
+      if (!this.#isExpedited && this.#copiedBytes <= firstBytes)
+        await sleep(clock, Math.max(pauseMsMin, pauseFactor * tookMs));
     }
     return false;
   }
@@ -109,6 +113,21 @@ export class StoreCopy {
   /** Stops {@link follow} after the current batch. */
   cancel(): void {
     this.#cancelled = true;
+  }
+
+  /** Makes {@link follow} reject after the current batch. */
+  fail(error: StorageError): void {
+    this.#failure = error;
+  }
+
+  /** Stops pausing between batches. */
+  expedite(): void {
+    this.#isExpedited = true;
+  }
+
+  /** The bytes in use in the copy. */
+  get sizeBytes(): number {
+    return this.#options.copy.sizeInUseBytes();
   }
 
   get #atEnd(): boolean {

@@ -17,7 +17,7 @@
  */
 import { close, openSync } from 'node:fs';
 import { promisify } from 'node:util';
-import type { CrashPoints, Key } from '@quorate/base';
+import type { Clock, CrashPoints, Key } from '@quorate/base';
 import { withNodeImmediates } from '@quorate/base/node';
 import { nativeAddon, open, type RootDatabase } from 'lmdb';
 import type { BackendView, Commit, PinnedRows, Row, RowRange, RowSize, RowVisit } from '../backend.ts';
@@ -31,6 +31,7 @@ import type { ChangeSet } from '../write-buffer.ts';
 import { openError, readError, silenceFailures, writeError } from './lmdb-error.ts';
 import { readersMax } from './lock-file.ts';
 import { keepFreedMemory } from './malloc-threshold.ts';
+import { estimateGapBytes } from './pages/gap-estimate.ts';
 import type { ReadCall } from './pages/page-reader.ts';
 import { type ReadAt, readerOf } from './pages/read-at.ts';
 import { RemovedValues } from './pages/removed-values.ts';
@@ -203,6 +204,11 @@ export class LmdbEngine implements Engine {
 
   sizeInUseBytes(): number {
     return this.#sizeInUseBytes;
+  }
+
+  estimateGapBytes(clock: Clock): Promise<number> {
+    // A concurrent commit can tear the meta page, so corruption is left for other readers to report.
+    return estimateGapBytes(readerOf(this.#file.descriptor), clock).catch(() => 0);
   }
 
   rowCount(): number {

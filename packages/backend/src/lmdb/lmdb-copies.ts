@@ -6,18 +6,13 @@ import { open } from 'node:fs/promises';
 import { platform } from 'node:os';
 import { type CrashPoints, invariant, StorageError } from '@quorate/base';
 import { CopyCrashPoints } from '../copy-crash-points.ts';
-import type { Copies } from '../defragmenter.ts';
+import { type Copies, copyReserveBytesMin } from '../defragmenter.ts';
 import type { Engine } from '../engine.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
 import { attempt, freeBytesAt, removeStore, renameStore, type StoreDirectory } from './store-files.ts';
 
 /** Free space required in addition to the copy, because the WAL and other files keep growing. */
 const reserveBytes = 64 * 1024 * 1024;
-/**
- * The copy is abandoned if free space drops below this, because the member exits if the store or
- * the WAL runs out of space.
- */
-const reserveBytesMin = 32 * 1024 * 1024;
 
 export interface LmdbCopiesOptions {
   readonly directory: StoreDirectory;
@@ -59,7 +54,7 @@ export class LmdbCopies implements Copies {
   }
 
   checkFreeSpace(): Promise<void> {
-    return this.#options.directory.use(() => this.#assertFreeSpace(reserveBytesMin));
+    return this.#options.directory.use(() => this.#assertFreeSpace(copyReserveBytesMin));
   }
 
   async #assertFreeSpace(neededBytes: number): Promise<void> {

@@ -15,7 +15,7 @@ export interface PutTarget {
 
 const append = { append: true } as const;
 /** Smaller rows waste too little space to justify a second put and its promise. */
-const largeRowPageFraction = 0.1;
+export const largeRowPageFraction = 0.1;
 
 export class RowWriter {
   readonly #target: PutTarget;

@@ -20,6 +20,8 @@ export interface MemoryProcessOptions {
   readonly crash?: CrashPoints;
   /** Calls `run` when a commit step completes. Defaults to the next microtask. */
   readonly schedule?: Schedule;
+  /** The part of each removed row that stays in use until a defragmentation. Defaults to 0. */
+  readonly gapFraction?: number | undefined;
 }
 
 /** Name suffix of a defragmentation copy. */
@@ -105,6 +107,7 @@ export class MemoryBackendFactory implements BackendFactory {
       store = new MemoryStore();
       this.#stores.set(name, store);
     }
+    store.gapFraction = options.gapFraction ?? 0;
     const crash = options.crash ?? noCrashPoints;
     const schedule: Schedule = options.schedule ?? ((_step, run) => void Promise.resolve().then(run));
     const engine = new MemoryEngine(store, crash, schedule);
@@ -176,6 +179,7 @@ class MemoryCopies implements Copies {
     this.#points = new CopyCrashPoints(crash);
     const copy = new MemoryEngine(this.#store, this.#points, schedule);
     if (open.get(this.#options.name) !== this.live) return copy;
+    this.#store.gapFraction = stores.get(this.#options.name)!.gapFraction;
     stores.set(this.#copyName, this.#store);
     open.set(this.#copyName, copy);
     return copy;

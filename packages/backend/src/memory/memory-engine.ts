@@ -70,6 +70,10 @@ export class MemoryEngine implements Engine {
     return this.#store.inUseBytes;
   }
 
+  async estimateGapBytes(): Promise<number> {
+    return this.#store.gapBytes;
+  }
+
   rowCount(): number {
     return this.#store.rowCount;
   }

@@ -32,10 +32,14 @@ export class MemoryStore {
   /** Whether a view references `#rows`, so that the next change must copy them first. */
   #shared = false;
   #usedBytes = 0;
+  #gapBytes = 0;
   #highestInUseBytes = 0;
   /** Commits that are not durable yet, oldest first. */
   #unflushed: Unflushed[] = [];
   #lastCommitId = 0;
+
+  /** The part of each removed row that stays in use, like the gaps in lmdb's pages. */
+  gapFraction = 0;
 
   /** Returns a bucket's rows, which are valid until the next change. */
   rowsOf(bucketId: number): SortedMap<Buffer> | undefined {
@@ -87,6 +91,7 @@ export class MemoryStore {
     const copy = new MemoryStore();
     copy.#rows = this.#rows.map((rows) => rows?.clone());
     copy.#usedBytes = this.#usedBytes;
+    copy.#gapBytes = this.#gapBytes;
     copy.#unflushed = this.#unflushed;
     copy.losePower(0);
     return copy;
@@ -96,8 +101,12 @@ export class MemoryStore {
     return this.#rows.reduce((sum, rows) => sum + (rows?.size ?? 0), 0);
   }
 
+  get gapBytes(): number {
+    return this.#gapBytes;
+  }
+
   get inUseBytes(): number {
-    return (2 + Math.ceil(this.#usedBytes / pageSizeBytes)) * pageSizeBytes;
+    return (2 + Math.ceil((this.#usedBytes + this.#gapBytes) / pageSizeBytes)) * pageSizeBytes;
   }
 
   get sizeBytes(): number {
@@ -113,6 +122,7 @@ export class MemoryStore {
     const former = rows.get(key);
     if (former !== undefined) this.#usedBytes -= key.length + former.length + rowOverheadBytes;
     if (value === undefined) {
+      this.#gapBytes += Math.floor(this.gapFraction * (former?.length ?? 0));
       rows.delete(key);
       return;
     }

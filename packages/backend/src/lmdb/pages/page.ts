@@ -178,7 +178,7 @@ export function isValidLeaf(page: Buffer): boolean {
 }
 
 /** Returns the size of a node, or 0 if its header is invalid or outside the page. */
-function nodeSize(page: Buffer, node: number, isLeaf: boolean): number {
+export function nodeSize(page: Buffer, node: number, isLeaf: boolean): number {
   if (node + nodeBytes > page.length) return 0;
   const keyBytes = wordAt(page, node + 6);
   if (!isLeaf) return nodeBytes + keyBytes;

@@ -16,6 +16,12 @@ export interface RowTree {
   readonly depth: number;
 }
 
+/** A data file. */
+export interface PageSource {
+  readonly read: ReadAt;
+  readonly pageSize: number;
+}
+
 /** The tree statistics that lmdb reports for a transaction. */
 export type TreeCounts = Pick<TreeMeta, 'branches' | 'leaves' | 'overflows' | 'entries'>;
 
@@ -41,9 +47,7 @@ export function* rowSizes(read: ReadAt, tree: RowTree, bucketId: number): Genera
   if (tree.root !== undefined) yield* sizesBelow({ read, pageSize: tree.pageSize, bucketId }, tree.root, tree.depth);
 }
 
-interface Walk {
-  readonly read: ReadAt;
-  readonly pageSize: number;
+interface Walk extends PageSource {
   readonly bucketId: number;
 }
 
@@ -71,7 +75,8 @@ function keyIn(page: Buffer, node: number): Key {
   return page.toString('latin1', at + 1, at + page.readUInt16LE(node + 6));
 }
 
-function pageAt({ read, pageSize }: Walk, number: number, level: number): Buffer {
+/** Reads and validates a page. Leaves are at `level` 1. */
+export function pageAt({ read, pageSize }: PageSource, number: number, level: number): Buffer {
   const page = Buffer.allocUnsafe(pageSize);
   read(page, 0, pageSize, number * pageSize);
   assertValidPage(page, number, level === 1);
