@@ -31,7 +31,7 @@ const notNumbers = new Set(
   ignoreValue ignoreLease physical compare success failure id keys onProblem noPut noDelete progressNotify
   createdNotify fragment shouldResume after onInvalid exact parse onChange isolation prefetch linearizable isLearner
   endpoints tls username password token logger clock random transport ca cert key skipVerify serverName
-  dataDir shared inMemory name cluster tuning exactlyOnce localReads thread meter onFatal autoCompaction mode waitForSpare
+  dataDir shared inMemory name cluster tuning exactlyOnce localReads thread meter onFatal autoCompaction autoDefrag mode waitForSpare
   listenClientUrls advertiseClientUrls listenMetricsUrls certFile keyFile trustedCaFile clientCertAuth
   enableGrpcGateway dashboard cors hostWhitelist listenPeerUrls state peerSecretFile peerSecretRequired peerCertFile
   peerKeyFile peerTrustedCaFile peerCertAllowedCn join rejoinAfterDataLoss autoPromote initialAdvertisePeerUrls

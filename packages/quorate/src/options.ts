@@ -47,6 +47,11 @@ export type Tuning = Partial<
    * until the quota is reached.
    */
   readonly autoCompaction?: AutoCompaction | false | undefined;
+  /**
+   * Whether to defragment the store in the background before partly empty pages exhaust the quota.
+   * Default: true, unless `autoCompaction` is `false`.
+   */
+  readonly autoDefrag?: boolean | undefined;
 };
 
 /** Keeps one hour of history, but caps its size, because history costs memory and startup time. */
@@ -341,6 +346,7 @@ const tuningNames: OptionTable<Tuning> = {
   watchProgressIntervalMs: 'number',
   walSegmentBytes: 'limit',
   autoCompaction: true,
+  autoDefrag: 'flag',
 };
 
 const autoCompactionNames: OptionTable<
@@ -391,7 +397,7 @@ function filterOptions<Options extends OpenOptions>(
 /** Builds the member configuration from parsed options. */
 export function memberConfigOf(options: OpenOptions): MemberConfig {
   const { name = nameDefault, cluster, listenClientUrls = [], advertiseClientUrls = listenClientUrls } = options;
-  const { autoCompaction = historyDefault, ...tuning } = options.tuning ?? {};
+  const { autoCompaction = historyDefault, autoDefrag, ...tuning } = options.tuning ?? {};
   return {
     ...memberDefaults,
     ...(cluster === undefined ? standaloneDefaults : {}),
@@ -401,6 +407,7 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     keepsLegacyHistory: options.tuning?.autoCompaction === undefined,
     compactOnNoSpace: autoCompaction !== false,
     disarmNoSpace: true,
+    ...(autoDefrag === undefined ? {} : { autoDefrag: autoDefrag ? 'on' : 'off' }),
     checkpointsInheritedLeases: true,
     exactlyOnce: exactlyOnceOf(options),
     localReads: options.localReads === true,

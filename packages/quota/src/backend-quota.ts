@@ -107,7 +107,7 @@ export class Quota {
     { historyBytes, isCompacting }: { readonly historyBytes: number; readonly isCompacting: boolean },
   ): number | undefined {
     if (this.pressure(sizeBytes) === 'none') return undefined;
-    // A compaction reduces the history before it reduces the size.
+    // How much a running compaction or defragmentation frees is unknown until it finishes.
     return isCompacting ? 0 : Math.max(sizeBytes - historyBytes, 0);
   }
 }

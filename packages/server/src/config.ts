@@ -129,6 +129,11 @@ export interface MemberConfig {
    * `--auto-compaction-on-nospace`.
    */
   readonly disarmNoSpace: boolean;
+  /**
+   * `--auto-defrag`: whether to defragment the store before partly empty pages exhaust the quota.
+   * `auto` follows `compactOnNoSpace`.
+   */
+  readonly autoDefrag: 'auto' | 'on' | 'off';
   /** `--lease-checkpoint`: persists the remaining TTL of long leases across leader changes. */
   readonly leaseCheckpoint: boolean;
   /**
@@ -246,6 +251,7 @@ export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'adv
   keepsLegacyHistory: false,
   compactOnNoSpace: false,
   disarmNoSpace: false,
+  autoDefrag: 'auto',
   leaseCheckpoint: true,
   checkpointsInheritedLeases: false,
   fastLeaseKeepAlive: false,

@@ -64,6 +64,7 @@ import { markNewCluster, SessionServer } from './services/session-server.ts';
 import { WatchServer } from './services/watch-server.ts';
 import type { MemberData } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
+import { AutoDefragmenter } from './state/auto-defragmenter.ts';
 import { HistoryCompactor } from './state/history-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
 import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts';
@@ -73,6 +74,7 @@ import { PastRevisions, type RevisionSample } from './state/past-revisions.ts';
 import { SpaceGate } from './state/space-gate.ts';
 import { kvdAdvice, SpaceWatch } from './state/space-watch.ts';
 import type { StateMachine } from './state/state-machine.ts';
+import { StoreDefragmenter } from './state/store-defragmenter.ts';
 import { WriteQueues } from './state/write-queue.ts';
 
 /** The lower layers. Each component's options type names those that it uses. */
@@ -139,6 +141,7 @@ export class Member implements MemberServices {
   readonly #corruptionMonitor: CorruptionMonitor;
   readonly #past: PastRevisions;
   readonly #gate: SpaceGate;
+  readonly #autoDefragmenter: AutoDefragmenter;
   readonly #legacyHistory: LegacyHistoryWarning;
   #automation: MembershipAutomation | undefined;
   #promotion: SelfPromotion | undefined;
@@ -226,7 +229,10 @@ export class Member implements MemberServices {
       },
     });
     const quota = new Quota({ limitBytes: config.quotaBackendBytes, logger, meter });
-    const space = enforceQuota(layers, quota, historyReaders);
+    const defragmenter = new StoreDefragmenter(layers);
+    const autoDefragmenter = new AutoDefragmenter({ ...layers, quota, defragmenter, onIdle: () => this.#gate.check() });
+    this.#autoDefragmenter = autoDefragmenter;
+    const space = enforceQuota(layers, quota, historyReaders, autoDefragmenter);
     this.#gate = space;
 
     // Services.
@@ -261,7 +267,7 @@ export class Member implements MemberServices {
     const usableUrls = (listed: readonly string[]): string[] => this.#automation!.usableUrls(listed);
     this.cluster = new ClusterServer({ ...layers, usableUrls, admission: this.#admission }, this.#changes);
     const fleetId = (): bigint | undefined => (this.#automation?.runsInFleet ? identity.clusterId : undefined);
-    this.maintenance = new MaintenanceServer({ ...layers, fleetId }, quota);
+    this.maintenance = new MaintenanceServer({ ...layers, fleetId, defragmenter, autoDefragmenter }, quota);
     const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });
     const header = (): ResponseHeader => headers.header(live.state.store.currentRevision);
@@ -276,7 +282,7 @@ export class Member implements MemberServices {
     const version = new ClusterVersion(layers);
     consensus.onTick(() => version.tick());
     consensus.onTick(() => this.sessions.tick());
-    this.space = watchSpace(layers, quota);
+    this.space = watchSpace(layers, quota, autoDefragmenter);
     this.#watchProblems();
     this.#stopAutoCompaction = startAutoCompaction(layers, this.kv);
     this.#legacyHistory = new LegacyHistoryWarning(layers);
@@ -313,6 +319,7 @@ export class Member implements MemberServices {
     }
     automation.start();
     this.#legacyHistory.check();
+    this.#autoDefragmenter.check();
     try {
       if (this.config.initialCorruptCheck) await this.#corruptionMonitor.checkBeforeServing();
       this.#scrubber.start();
@@ -595,7 +602,7 @@ export class Member implements MemberServices {
       if (!live.isServing) return;
       watching.tick();
       const { alarms, store } = live.state;
-      const usage = { ...space.report, isCompacting: store.isCompacting };
+      const usage = { ...space.report, isCompacting: store.isCompacting || this.#autoDefragmenter.isBusy };
       noSpaceSinceMs = alarms.any(AlarmType.NOSPACE) ? (noSpaceSinceMs ?? clock.nowMs()) : undefined;
       const isUsageStale = usage.pressure === 'none' && clock.nowMs() - (noSpaceSinceMs ?? -Infinity) < usageLagMs;
       if (!isUsageStale) problems.report('alarm', activeAlarm(alarms, usage, this.config.disarmNoSpace));
@@ -610,7 +617,12 @@ export class Member implements MemberServices {
 }
 
 /** Builds the gate for writes that need space, and the compactor that frees it. */
-function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): SpaceGate {
+function enforceQuota(
+  layers: Layers,
+  quota: Quota,
+  readers: HistoryReaders,
+  defragmenter: AutoDefragmenter,
+): SpaceGate {
   const { access, config, leadership, memberId, proposals, runtime, consensus, live } = layers;
   const { clock } = runtime;
   const isLeader = (): boolean => leadership.isLeader;
@@ -633,12 +645,17 @@ function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): Sp
     isServing: () => live.isServing,
     state: () => live.state,
     propose,
-    freeSpace: () => compactor.freeSpace(),
+    freeSpace: () => {
+      const isCompacting = compactor.freeSpace();
+      return defragmenter.freeSpace() || isCompacting;
+    },
+    withheldBytes: () => defragmenter.withheldBytes,
     disarms: config.disarmNoSpace,
     timeoutMs: requestTimeoutMs(config),
   });
   consensus.onTick(() => {
     compactor.check();
+    defragmenter.check();
     gate.check();
   });
   return gate;
@@ -657,7 +674,7 @@ function startAutoCompaction(layers: Layers, kv: KvServer): () => void {
   });
 }
 
-function watchSpace(layers: Layers, quota: Quota): SpaceWatch {
+function watchSpace(layers: Layers, quota: Quota, defragmenter: AutoDefragmenter): SpaceWatch {
   const { config, runtime, consensus, live } = layers;
   const { meter, spaceNotices } = runtime;
   const { logger, advice } = spaceNotices ?? { logger: runtime.logger, advice: kvdAdvice };
@@ -670,7 +687,7 @@ function watchSpace(layers: Layers, quota: Quota): SpaceWatch {
       historyBytes: store.historyBytes,
       revision: store.currentRevision,
       isAlarmed: alarms.any(AlarmType.NOSPACE),
-      isCompacting: store.isCompacting,
+      isCompacting: store.isCompacting || defragmenter.isBusy,
     });
   });
   return watch;

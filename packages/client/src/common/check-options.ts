@@ -58,6 +58,7 @@ const callbackTimeouts: Readonly<Record<string, string>> = {
  * unrelated settings with similar names, such as `memory` or `wait`, so those still only warn.
  */
 export const laterOptionNames: ReadonlySet<string> = new Set([
+  'autoDefrag',
   'clockSkewMs',
   'defaultJobOptions',
   'embedded',

@@ -286,6 +286,12 @@ export const flagTable = {
     'Tuning',
     'When the store is close to its quota, compact the oldest history regardless of the retention settings instead of rejecting writes, and disarm the NOSPACE alarm once there is free space.',
   ),
+  autoDefrag: memberFlag(
+    'autoDefrag',
+    (group, value, help) => choice(group, ['auto', 'on', 'off'], help, value),
+    'Tuning',
+    "Defragment the store in the background before partly empty pages exhaust its quota. 'auto' does so with --auto-compaction-on-nospace.",
+  ),
   memoryBudgetBytes: memberFlag(
     'memoryBudgetBytes',
     int64,

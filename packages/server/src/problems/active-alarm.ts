@@ -34,7 +34,7 @@ export function activeAlarm(
       : 'the store is full, so the cluster rejects writes (NOSPACE)';
   if (run !== '') return { ...common, message, facts: { run } };
   const advice = isCompacting
-    ? 'wait for the running compaction to free space'
+    ? 'wait for the running compaction or defragmentation to free space'
     : 'defragment the store, delete keys, or raise the quota';
   return { ...common, message, facts: { advice } };
 }

@@ -136,7 +136,7 @@ test('describes an active alarm and its remedy', () => {
     activeAlarm(alarms(AlarmType.NOSPACE), { ...full, isCompacting, run: '' })?.facts?.['advice'];
   expect([advice(false), advice(true)]).toEqual([
     'defragment the store, delete keys, or raise the quota',
-    'wait for the running compaction to free space',
+    'wait for the running compaction or defragmentation to free space',
   ]);
   expect(activeAlarm(alarms(AlarmType.NOSPACE, AlarmType.CORRUPT), full)?.message).toContain('CORRUPT');
 });

@@ -35,8 +35,9 @@ import type { Runtime } from '../runtime.ts';
 import { type BackupOptions, sendBackup } from '../snapshots/backup-stream.ts';
 import { backendSnapshotDuration } from '../snapshots/snapshot-metrics.ts';
 import { UnfinishedBackups } from '../snapshots/unfinished-backups.ts';
+import type { AutoDefragmenter } from '../state/auto-defragmenter.ts';
 import type { LiveState } from '../state/live-state.ts';
-import { StoreDefragmenter } from '../state/store-defragmenter.ts';
+import type { StoreDefragmenter } from '../state/store-defragmenter.ts';
 import { SingleFlight } from './single-flight.ts';
 
 /** Maximum number of concurrent backup streams. */
@@ -50,6 +51,8 @@ export interface MaintenanceServerOptions {
   readonly proposals: Proposals;
   readonly headers: HeaderSource;
   readonly live: LiveState;
+  readonly defragmenter: StoreDefragmenter;
+  readonly autoDefragmenter: Pick<AutoDefragmenter, 'isBusy'>;
   /** Returns the cluster ID if the member runs in a fleet. */
   readonly fleetId: () => bigint | undefined;
 }
@@ -58,7 +61,6 @@ export class MaintenanceServer {
   readonly #options: MaintenanceServerOptions;
   readonly #quota: Quota;
   readonly #hash: BackendHash;
-  readonly #defragmenter: StoreDefragmenter;
   readonly #hashes = new SingleFlight();
   readonly #unfinished: UnfinishedBackups;
   readonly #backupDuration: Histogram;
@@ -69,7 +71,6 @@ export class MaintenanceServer {
     this.#options = options;
     this.#quota = quota;
     this.#hash = new BackendHash({ clock, meter, checksum, pause: options.live.slices.turn });
-    this.#defragmenter = new StoreDefragmenter(options);
     this.#unfinished = new UnfinishedBackups({ clock, logger });
     this.#backupDuration = backendSnapshotDuration(meter);
   }
@@ -81,7 +82,7 @@ export class MaintenanceServer {
 
   /** Returns this member's local status without going through Raft. Learners serve it too. */
   status(): StatusResponse {
-    const { consensus, headers, leadership } = this.#options;
+    const { autoDefragmenter, consensus, headers, leadership } = this.#options;
     const { state } = this.#options.live;
     const { backend, store, alarms, applyLoop, members } = state;
     const { committedIndex, learner: isLearner, term } = consensus.rawNode;
@@ -105,7 +106,10 @@ export class MaintenanceServer {
       // The storage version follows the cluster version through upgrades and downgrades.
       storageVersion: members.clusterVersion ?? storageVersion,
       dbSizeQuota: this.#quota.limitBytes,
-      dbSizeLive: this.#quota.liveBytes(backend.sizeInUseBytes(), store),
+      dbSizeLive: this.#quota.liveBytes(backend.sizeInUseBytes(), {
+        historyBytes: store.historyBytes,
+        isCompacting: store.isCompacting || autoDefragmenter.isBusy,
+      }),
       downgradeInfo: members.downgrade,
     });
   }
@@ -170,7 +174,7 @@ export class MaintenanceServer {
 
   /** Defragments this member while it serves. As in etcd, canceling the call does not stop it. */
   defragment(): Promise<DefragmentResponse> {
-    return this.#defragmenter.run();
+    return this.#options.defragmenter.run();
   }
 
   /**

@@ -94,6 +94,11 @@ export class Snapshotter {
     this.#duration = backendSnapshotDuration(options.meter);
   }
 
+  /** Whether a snapshot is arriving or waiting to be installed. */
+  get isReceiving(): boolean {
+    return this.#phase.at === 'receiving' || this.#phase.at === 'offered';
+  }
+
   /**
    * Opens a view of `backend`, and returns the encoded snapshot and its message. The snapshot's
    * index is at least the one that Raft requested. The view is closed when the stream ends, and by

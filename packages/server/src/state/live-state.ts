@@ -111,6 +111,10 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
     return this.#current !== undefined;
   }
 
+  get isReceivingSnapshot(): boolean {
+    return this.#snapshotter.isReceiving;
+  }
+
   /** Whether the member has begun to shut down, or has failed. */
   get stopping(): boolean {
     return this.#stopping;

@@ -1,7 +1,7 @@
 /**
  * Enforces the space quota. When it is exhausted, rejects writes and raises the NOSPACE alarm,
- * which stops the whole cluster from growing, and disarms it once space is free. If compaction is
- * allowed, that is tried first, and writes that do not fit wait for it.
+ * which stops the whole cluster from growing, and disarms it once space is free. Automatic compaction
+ * and defragmentation are tried first, and writes that do not fit wait for them.
  */
 import type { ApplyResult } from '@quorate/apply';
 import type { Clock, MemberId } from '@quorate/base';
@@ -28,8 +28,10 @@ export interface SpaceGateOptions {
   readonly state: () => Pick<StateMachine, 'alarms' | 'backend' | 'members' | 'store'>;
   /** Proposes `request` and calls `done` with its result or error. */
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
-  /** Starts or continues a compaction. Returns false if no space can be freed. */
+  /** Starts or continues a compaction or defragmentation. Returns false if no space can be freed. */
   readonly freeSpace: () => boolean;
+  /** Returns the part of the quota that writes have to wait for, so that they do not outrun a defragmentation. */
+  readonly withheldBytes?: () => number;
   /** Whether the alarm is disarmed automatically. */
   readonly disarms: boolean;
   /** How long a request may wait for free space, in milliseconds. */
@@ -68,9 +70,11 @@ export class SpaceGate {
    * cannot use any space. A member that is not serving rejects the write later.
    */
   admits(cost: number, id?: RequestId): boolean {
-    const { disarms, isServing, memberId, state } = this.#options;
+    const { disarms, isServing, memberId, state, withheldBytes } = this.#options;
     if (cost === 0 || id?.isOverQuota === true || !isServing()) return true;
-    return this.#fits(cost) && (!disarms || !state().alarms.has(memberId, AlarmType.NOSPACE));
+    return (
+      this.#fits(cost + (withheldBytes?.() ?? 0)) && (!disarms || !state().alarms.has(memberId, AlarmType.NOSPACE))
+    );
   }
 
   /**
@@ -106,7 +110,9 @@ export class SpaceGate {
     for (const write of this.#take((write) => write.isDone || this.admits(write.cost))) write.resume();
     // The writes behind those may have raised the alarm.
     if (this.#isChangingAlarm) return;
-    if ((!isRaised && this.#waiting.size === 0) || freeSpace()) {
+    // Writes that wait only for withheld space are no reason to discard history.
+    const lacksSpace = isRaised || [...this.#waiting.keys()].some(({ cost }) => !this.#fits(cost));
+    if (!lacksSpace || freeSpace()) {
       const nowMs = clock.nowMs();
       this.#take((_write, { untilMs }) => untilMs <= nowMs).forEach(reject);
     } else if (isRaised) {

@@ -43,7 +43,7 @@ export interface SpaceUsage {
   readonly revision: number;
   /** Whether a NOSPACE alarm is active. */
   readonly isAlarmed: boolean;
-  /** Whether a compaction is running. The bytes in use are updated by the next commit. */
+  /** Whether a compaction or an automatic defragmentation may be about to reduce the bytes in use. */
   readonly isCompacting: boolean;
 }
 
@@ -128,7 +128,7 @@ export class SpaceWatch {
     const share = `${Math.floor((100 * inUseBytes) / quotaBytes)} %`;
     const sizes = { share, inUseBytes, historyBytes, quotaBytes };
     if (run === '') {
-      // Partly empty pages count as in use, and their share is unknown without reading every row.
+      // Partly empty pages count as in use, and automatic defragmentation leaves small gains to the operator.
       const what = `store is running out of space: defragment it, delete keys or raise ${advice.quota}`;
       logger.warn(what, { ...sizes, run: advice.defragment });
       return;

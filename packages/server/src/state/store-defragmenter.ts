@@ -1,7 +1,8 @@
 /**
- * Implements Maintenance.Defragment, which defragments the store while the member keeps serving.
+ * Runs manual and automatic defragmentations, and reports them in the log and the metrics.
  */
 
+import type { Backend, Defragmentation, DefragmentPriority } from '@quorate/backend';
 import { exponentialBuckets, type Gauge, type Histogram } from '@quorate/base';
 import { DefragmentResponse, KvError } from '@quorate/proto';
 import type { Runtime } from '../runtime.ts';
@@ -40,25 +41,32 @@ export class StoreDefragmenter {
    * the disk is too full. The store is then unchanged.
    */
   async run(): Promise<DefragmentResponse> {
-    const { clock, logger } = this.#options.runtime;
-    const { backend } = this.#options.live.state;
-    const startedMs = clock.nowMs();
-    this.#inflight.set(++this.#running);
-    logger.info('defragmenting', {
-      sizeBytes: backend.sizeBytes(),
-      sizeInUseBytes: backend.sizeInUseBytes(),
-    });
+    const { live, runtime } = this.#options;
+    const { logger } = runtime;
+    const { backend } = live.state;
+    logger.info('defragmenting', { sizeBytes: backend.sizeBytes(), sizeInUseBytes: backend.sizeInUseBytes() });
     try {
-      const done = await backend.defragment(clock);
-      // The backend was closed during defragmentation.
-      if (done === undefined) throw new KvError(this.#options.live.stopping ? 'stopped' : 'leaderChanged');
-      const tookMs = Math.round(clock.nowMs() - startedMs);
-      this.#seconds.observe(tookMs / 1000);
-      logger.info('finished defragmenting', { ...done, tookMs });
+      const done = await this.copy(backend, 'foreground');
+      if (done === undefined) throw new KvError(live.stopping ? 'stopped' : 'leaderChanged');
       return DefragmentResponse.create();
     } catch (error) {
       logger.warn('failed to defragment', { reason: String(error) });
       throw error;
+    }
+  }
+
+  /** Defragments `backend`, and reports a success. Resolves with undefined if the backend is closed first. */
+  async copy(backend: Backend, priority: DefragmentPriority): Promise<Defragmentation | undefined> {
+    const { clock, logger } = this.#options.runtime;
+    const startedMs = clock.nowMs();
+    this.#inflight.set(++this.#running);
+    try {
+      const done = await backend.defragment(clock, priority);
+      if (done === undefined) return undefined;
+      const tookMs = Math.round(clock.nowMs() - startedMs);
+      this.#seconds.observe(tookMs / 1000);
+      logger.info('finished defragmenting', { ...done, tookMs });
+      return done;
     } finally {
       this.#inflight.set(--this.#running);
     }

@@ -55,6 +55,7 @@ export class SimCluster implements MemberCluster {
   readonly isLowLatency: boolean;
   readonly hits: Map<string, number> = new Map();
   readonly onBudget: MemberCluster['onBudget'];
+  gapFraction = 0;
   onCrashPoint: MemberCluster['onCrashPoint'];
   onMemberStarted: MemberCluster['onMemberStarted'];
   /** The largest deviation of any member's clock rate so far, as a fraction. */

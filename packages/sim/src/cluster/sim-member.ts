@@ -52,6 +52,8 @@ export interface MemberCluster {
   /** Whether to draw the disk's latencies and its unit of atomic writes. */
   readonly variesDisks: boolean;
   readonly isLowLatency: boolean;
+  /** The part of each removed row that a store keeps in use until it is defragmented. */
+  readonly gapFraction: number;
   /** Counts how often each crash point is reached. */
   readonly hits: Map<string, number>;
   /** Called at each crash point that does not crash the process. */
@@ -404,7 +406,11 @@ export class SimMember {
       }),
       backends: whileAlive(
         simProcess,
-        this.backends.forProcess({ crash, schedule: (_step, run) => this.#afterDisk(simProcess, 1, run, storeFactor) }),
+        this.backends.forProcess({
+          crash,
+          gapFraction: cluster?.gapFraction,
+          schedule: (_step, run) => this.#afterDisk(simProcess, 1, run, storeFactor),
+        }),
       ),
       peers: new SimPeers(network, simProcess, this.url),
       findPeers: this.#options.findPeers,

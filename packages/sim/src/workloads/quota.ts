@@ -1,7 +1,7 @@
 /**
- * Fills a tiny quota with history, again and again. Members must compact before they reject a
- * write, disarm the alarms that they raise when compaction is not possible, and keep the order of
- * each connection's writes.
+ * Fills a tiny quota with history and gaps, again and again. Members must compact and defragment before
+ * they reject a write, disarm the alarms that they raise when that is not possible, and keep the order
+ * of each connection's writes.
  */
 import { op } from '@quorate/client';
 import { type ResponseHeader, services } from '@quorate/proto';
@@ -26,6 +26,7 @@ export const quotaWorkload: WorkloadType = {
   }),
   start(context) {
     const { cluster, scheduler, random, tally } = context;
+    cluster.gapFraction = pick(cluster.fork('gaps'), [0, 0.1, 0.7]);
     let healthy: readonly SimMember[] | undefined;
     const rejected = cluster.sometimes.declare('quota: a write is rejected', 1);
     const overtaken = cluster.sometimes.declare('quota: a delete overtakes a put', 10);
