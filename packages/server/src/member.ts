@@ -605,7 +605,8 @@ export class Member implements MemberServices {
       const usage = { ...space.report, isCompacting: store.isCompacting || this.#autoDefragmenter.isBusy };
       noSpaceSinceMs = alarms.any(AlarmType.NOSPACE) ? (noSpaceSinceMs ?? clock.nowMs()) : undefined;
       const isUsageStale = usage.pressure === 'none' && clock.nowMs() - (noSpaceSinceMs ?? -Infinity) < usageLagMs;
-      if (!isUsageStale) problems.report('alarm', activeAlarm(alarms, usage, this.config.disarmNoSpace));
+      if (!isUsageStale && !this.#autoDefragmenter.isEstimating)
+        problems.report('alarm', activeAlarm(alarms, usage, this.config.disarmNoSpace));
       problems.report('reads', kv.expensiveReads);
       problems.report('backups', maintenance.unfinishedBackup);
     });

@@ -75,6 +75,11 @@ export class AutoDefragmenter {
     return this.#phase.at !== 'idle';
   }
 
+  /** Whether it is still unknown if a run would help. */
+  get isEstimating(): boolean {
+    return this.#phase.at === 'estimating';
+  }
+
   /** The part of the quota that writes may not use yet. It falls to 0 as the copy advances. */
   get withheldBytes(): number {
     const phase = this.#phase;
