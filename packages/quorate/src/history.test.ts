@@ -145,6 +145,26 @@ describe('history size limit', () => {
     expect(revisions).toEqual(Array.from({ length: 300 }, (_, i) => i + 2));
   });
 
+  test.for([
+    { outcome: 'finishes', megabytes: 1.2, expected: 10 },
+    { outcome: 'fails beyond five times the limit', megabytes: 5.2, expected: compacted },
+  ])('a scan that spends a minute and many writes on each page $outcome', async ({ megabytes, expected }) => {
+    const clock = new TestClock();
+    const db = await opening({ inMemory: true, tuning, logger, clock });
+    await update(db, 0.2);
+    const migrate = async (): Promise<number> => {
+      let count = 0;
+      for await (const page of db.text.pages('counter/', { limit: 4 })) {
+        await update(db, megabytes);
+        await clock.advance(60_000);
+        count += page.size;
+      }
+      return count;
+    };
+    expect(await migrate().catch((error: Error) => error.message)).toBe(expected);
+    await expect(db.kv.get('counter/0', { revision: 21 })).rejects.toThrow(compacted);
+  });
+
   test('retains history for a paginated read', async () => {
     const db = await inMemory(tuning);
     await update(db, 0.2);

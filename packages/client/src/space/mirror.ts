@@ -7,6 +7,7 @@ import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import { eagerGenerator } from '../common/eager-generator.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
 import type { Watcher, WatchOptions } from '../watches/watch.ts';
+import { holdRevision } from './revision-hold.ts';
 import type { Space } from './space.ts';
 
 /** Options of {@link Mirror}. */
@@ -103,11 +104,16 @@ export async function* pagesOf(
       if (isTooLarge(error) && keysMax < options.limit) continue;
       throw error;
     }
-    yield page;
     const last = page.kvs.at(-1);
     left -= page.kvs.length;
-    if (!page.more || last === undefined || left <= 0) return;
+    if (!page.more || last === undefined || left <= 0) return yield page;
     if (at === 0) at = page.header.revision;
+    const hold = holdRevision(space, { key: last.key, revision: at, isHeld: options.revision > 0 }, call);
+    try {
+      yield page;
+    } finally {
+      hold.cancel();
+    }
     from = successorOf(last.key);
   }
 }

@@ -5,7 +5,7 @@
  */
 import type { Clock, MemberId } from '@quorate/base';
 
-/** Time allowed between the pages of a read. A revision is held for one to two such windows. */
+/** A read holds its revision for one to two such windows. Clients rely on it when they renew the hold of a scan. */
 const pageMs = 10_000;
 /** How long a member's report stays valid after the member stops responding. */
 const reportMs = 10_000;
