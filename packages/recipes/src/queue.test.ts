@@ -1155,6 +1155,7 @@ describe('result', () => {
     const { cluster, queue } = setUp();
     const [plain, kept] = [await queue.add('a'), await queue.add('b', { keepResultMs: 1_000, attempts: 1 })];
     await expect(queue.result(plain)).rejects.toThrow('without keepResultMs');
+    for (const id of [plain, 'completed']) await expect(queue.result(id)).rejects.toThrow('history.get(id)');
     await expect(cluster.settle(queue.result(kept, { timeoutMs: 500 }))).rejects.toThrow('context deadline exceeded');
     cluster.work(fail);
     const error = await cluster.settle(queue.result(kept)).catch((error: unknown) => error);

@@ -17,6 +17,7 @@ interface Snapshot extends Readonly<Record<'job' | 'dead' | 'result' | 'progress
 /** A wait reads the job again at this interval, which also detects an outage. */
 const pollMs = 10_000;
 const watchRetryMs = 100;
+const historyHint = 'if the queue keeps completed jobs, read their results with history.get(id)';
 
 export class JobResults {
   readonly #db: ValueSpace;
@@ -32,7 +33,7 @@ export class JobResults {
     let snapshot = await this.#read(id, call);
     const { job } = snapshot;
     if (job !== undefined && decodeJob(job.value.toString()).stored.keepResultMs === undefined)
-      throw new NoResultError(name, id, 'it was added without keepResultMs');
+      throw new NoResultError(name, id, `it was added without keepResultMs; ${historyHint}`);
     let pendingAt = 0;
     while (job !== undefined && snapshot.job?.createRevision === job.createRevision) {
       pendingAt = snapshot.revision;
@@ -46,7 +47,11 @@ export class JobResults {
     }
     if (snapshot.job !== undefined)
       throw new NoResultError(name, id, 'the job ended, and was retried or replaced before its outcome was read');
-    throw new NoResultError(name, id, 'the job does not exist, or its result expired or was not stored');
+    throw new NoResultError(
+      name,
+      id,
+      `the job does not exist, or its result expired or was not stored; ${historyHint}`,
+    );
   }
 
   /** Yields the current progress and then the latest after each change, until the job ends. */
