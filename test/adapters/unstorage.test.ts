@@ -8,7 +8,7 @@ import { quorateDriver } from '@quorate/recipes/unstorage';
 import fc from 'fast-check';
 import { createStorage, type Driver, type Storage, type StorageValue, snapshot } from 'unstorage';
 import memoryDriver from 'unstorage/drivers/memory';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { TimedCluster, useFakeDate } from './timed-cluster.ts';
 
 useFakeDate();
@@ -75,6 +75,17 @@ test('an enclosing base lists and watches the items of an inner one, but not the
   await expect.poll(() => changed).toEqual(['cache:k', 'last']);
   expect(await outer.getKeys()).toEqual(['cache:k', 'last']);
   await outer.dispose();
+});
+
+test('reads of permanent and missing items take one request, and need no permission for deadlines', async () => {
+  const db = new TimedCluster().client();
+  const storage = createStorage({ driver: quorateDriver(db) });
+  await storage.setItem('a', 1);
+  const unary = vi.spyOn(db, 'unary');
+  const reads = ['a', 'missing'].flatMap((name) => [storage.getItem(name), storage.hasItem(name)]);
+  expect(await Promise.all(reads)).toEqual([1, true, null, false]);
+  const requests = unary.mock.calls.map(([{ request }, message]) => request.encode(request.create(message)));
+  expect(requests.map((bytes) => Buffer.from(bytes).includes('~deadline'))).toEqual([false, false, false, false]);
 });
 
 function storageOf(driver: (base: string) => Driver): Storage {

@@ -27,11 +27,17 @@ export class StoredItems {
   }
 
   async get(key: string): Promise<Buffer | undefined> {
-    return (await this.#read(key, false))?.value;
+    const [item] = (await this.#db.kv.get(this.prefix + key, undefined, valuesOnly())).kvs;
+    // Only an item with a lease can have a deadline.
+    return (item?.lease ? await this.#read(key, false) : item)?.value;
   }
 
   async has(key: string): Promise<boolean> {
-    return (await this.#read(key, true)) !== undefined;
+    const item = this.prefix + key;
+    // A read without the value need not return the lease, so a comparison checks it.
+    const ifNoLease = { compare: [compare.lease(item, '=', 0n)], success: [op.get(item, { keysOnly: true })] };
+    const { succeeded, responses } = await this.#db.kv.txn(ifNoLease, valuesOnly());
+    return (succeeded ? responses[0]!.responseRange!.kvs[0] : await this.#read(key, true)) !== undefined;
   }
 
   async keys(base: string): Promise<string[]> {
