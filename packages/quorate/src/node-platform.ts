@@ -25,6 +25,7 @@ import {
   unmarkShared,
   warnOfBuildOutput,
   warnOfLoopDelay,
+  warnOfOwnerStall,
   warnOfThreadMemory,
 } from '@quorate/runtime';
 import { etcdVersion, GrpcPeerTransport, type MemberMemory, type PeerTransport, type Runtime } from '@quorate/server';
@@ -67,6 +68,7 @@ export const nodePlatform: Platform = {
   prepareThread: () => prepareWorker(),
   memoryLimitBytes: (options) => memberLimitBytes(memoryBudgetOf(options)),
   watchLoop: warnOfLoopDelay,
+  watchOwnerLoop: warnOfOwnerStall,
 };
 
 /** Returns the platform of a member's thread, whose directory the application has locked. */

@@ -18,7 +18,7 @@ export { makeDirectory, syncDirectory, syncName } from './durable-directory.ts';
 export { corruptionExitCode, die, type ProcessTerminator, writeCorruptionMarker } from './fatal-exit.ts';
 export { hasCode, reasonOf } from './file-errors.ts';
 export { type JwtOptions, jwtSigner, signMethods } from './jwt-signer.ts';
-export { isInspected, warnOfLoopDelay } from './loop-delay-warning.ts';
+export { isInspected, warnOfLoopDelay, warnOfOwnerStall } from './loop-delay-warning.ts';
 export { NodeDisk } from './node-disk.ts';
 export { nodeRandom } from './node-random.ts';
 export { type NodeRuntimeOptions, nodeRuntime } from './node-runtime.ts';

@@ -1,6 +1,6 @@
 import type { LogFields } from '@quorate/base';
 import { expect, test } from 'vitest';
-import { type EventLoop, warnOfLoopDelay } from './loop-delay-warning.ts';
+import { type EventLoop, warnOfLoopDelay, warnOfOwnerStall } from './loop-delay-warning.ts';
 
 /** An event loop whose timers fire only between its tasks. */
 class FakeLoop implements EventLoop {
@@ -22,8 +22,8 @@ class FakeLoop implements EventLoop {
   activeMs = (): number => this.#activeMs;
   isInspected = (): boolean => this.isDebugged;
 
-  watch(): () => void {
-    return warnOfLoopDelay({ warn: (message, fields) => void this.warnings.push([message, fields]) }, this);
+  watch(monitor = warnOfLoopDelay): () => void {
+    return monitor({ warn: (message, fields) => void this.warnings.push([message, fields]) }, this);
   }
 
   /** Alternates between a task and an idle gap. */
@@ -111,4 +111,18 @@ test('does not warn after it is stopped', () => {
   stop();
   loop.run(100, busy);
   expect(loop.warnings).toEqual([]);
+});
+
+test.each([
+  { load: 'one block of 2 s', taskMs: 2_000, gapMs: 60_000, count: 1 },
+  { load: '200 ms tasks', taskMs: 200, gapMs: 10, count: 1 },
+  { load: '30 ms tasks', ...busy, count: 0 },
+  { load: 'a block of 500 ms every 10 s', taskMs: 500, gapMs: 10_000, count: 0 },
+  { load: 'breakpoints', taskMs: 5_000, gapMs: 10, isDebugged: true, count: 0 },
+])('the owner of a directory gets $count warnings for $load', ({ count, isDebugged = false, ...tasks }) => {
+  const loop = Object.assign(new FakeLoop(), { isDebugged });
+  loop.watch(warnOfOwnerStall);
+  loop.suspend(60_000);
+  loop.run(60, tasks);
+  expect(loop.warnings.map(([message]) => message)).toEqual(Array(count).fill(expect.stringContaining('thread: true')));
 });

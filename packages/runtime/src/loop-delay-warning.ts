@@ -1,7 +1,7 @@
 /**
- * Warns when the event loop that a member shares with its application keeps delaying Raft. A timer
- * stands in for a Raft message, and its mean delay in each period fills a leaky bucket. One period
- * adds only so much, so a single pause never warns, however long it is.
+ * Warns when the event loop that a member shares with its application delays Raft, or the other
+ * processes of a shared directory. A timer stands in for their messages, and its delays fill a leaky
+ * bucket.
  */
 import { createRequire } from 'node:module';
 import { performance } from 'node:perf_hooks';
@@ -18,6 +18,11 @@ const toleratedMs = 0.5;
 const countedMsMax = 5;
 /** Three periods of long delays fill the bucket, as do 10 to 20 with 5 ms tasks at 70% load. */
 const bucketMs = 10;
+
+/** Delays from this length on are stalls, which the owner of a directory may cause for a fraction of the time. */
+const stallMsMin = 50;
+const toleratedStallFraction = 0.1;
+const stallBucketMs = 1_000;
 
 export interface EventLoop {
   readonly clock: Pick<Clock, 'nowMs' | 'after'>;
@@ -42,31 +47,21 @@ export function isInspected(): boolean {
   return features.inspector && createRequire(execPath)('node:inspector').url() !== undefined;
 }
 
-/** Starts monitoring the loop. Returns a function that stops it. */
+/**
+ * Warns if the loop keeps delaying Raft. One period adds only so much, so a single pause never warns,
+ * however long it is. Returns a function that stops monitoring.
+ */
 export function warnOfLoopDelay(logger: Pick<Logger, 'warn'>, loop: EventLoop = nodeEventLoop): () => void {
   const { clock } = loop;
-  let timer: Timer;
   // The first period is not counted, because the application may still be starting.
   let period = { isCounted: false, endMs: clock.nowMs() + periodMs, samples: 0, delayMs: 0 };
   let levelMs = 0;
-
-  const sample = (): void => {
-    const [dueMs, activeMs] = [clock.nowMs() + sampleIntervalMs, loop.activeMs()];
-    timer = clock.after(sampleIntervalMs, () => {
-      // A loop that was idle during the delay was suspended, or was waiting for a CPU.
-      const delayMs = Math.min(clock.nowMs() - dueMs, loop.activeMs() - activeMs);
-      period.delayMs += Math.max(0, delayMs - timerResolutionMs);
-      period.samples++;
-      if (clock.nowMs() >= period.endMs) endPeriod();
-      if (!warned.has(loop)) sample();
-    });
-  };
 
   const endPeriod = (): void => {
     const meanMs = period.isCounted && !loop.isInspected() ? period.delayMs / period.samples : 0;
     period = { isCounted: true, endMs: clock.nowMs() + periodMs, samples: 0, delayMs: 0 };
     levelMs = Math.max(0, levelMs + Math.min(meanMs, countedMsMax) - toleratedMs);
-    if (levelMs < bucketMs || warned.has(loop)) return;
+    if (levelMs < bucketMs) return;
     warned.add(loop);
     logger.warn(
       'the event loop keeps delaying Raft, which slows down the whole cluster: ' +
@@ -75,6 +70,46 @@ export function warnOfLoopDelay(logger: Pick<Logger, 'warn'>, loop: EventLoop = 
     );
   };
 
+  return sampleDelays(loop, (delayMs) => {
+    period.delayMs += delayMs;
+    period.samples++;
+    if (clock.nowMs() >= period.endMs) endPeriod();
+  });
+}
+
+/**
+ * Warns if the owner of a shared directory blocks its loop for a second, in one stall or in a series
+ * of them. Returns a function that stops monitoring.
+ */
+export function warnOfOwnerStall(logger: Pick<Logger, 'warn'>, loop: EventLoop = nodeEventLoop): () => void {
+  let levelMs = 0;
+  return sampleDelays(loop, (delayMs) => {
+    const stallMs = delayMs >= stallMsMin && !loop.isInspected() ? delayMs : 0;
+    levelMs = Math.max(0, levelMs + stallMs - toleratedStallFraction * sampleIntervalMs);
+    if (levelMs < stallBucketMs) return;
+    warned.add(loop);
+    logger.warn(
+      'this process blocked its event loop, which stalled the other processes that share its data directory: ' +
+        'pass thread: true to open() in all of them',
+      { stalledMs: Math.ceil(levelMs) },
+    );
+  });
+}
+
+/** Reports the delay of each timer, until the loop has caused a warning or the returned function is called. */
+function sampleDelays(loop: EventLoop, onDelay: (delayMs: number) => void): () => void {
+  const { clock } = loop;
+  let timer: Timer;
+  const sample = (): void => {
+    const [dueMs, activeMs] = [clock.nowMs() + sampleIntervalMs, loop.activeMs()];
+    timer = clock.after(sampleIntervalMs, () => {
+      if (warned.has(loop)) return;
+      // A loop that was idle during the delay was suspended, or was waiting for a CPU.
+      const delayMs = Math.min(clock.nowMs() - dueMs, loop.activeMs() - activeMs);
+      sample();
+      onDelay(Math.max(0, delayMs - timerResolutionMs));
+    });
+  };
   sample();
   return () => timer.cancel();
 }

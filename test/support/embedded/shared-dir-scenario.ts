@@ -88,7 +88,9 @@ export class SharedDirScenario {
     const survivors = this.#running;
     for (const { child } of survivors) child.stdin!.end();
     await Promise.all(survivors.map(({ closed }) => closed));
-    const exits = survivors.map(({ child, stderr }) => ({ code: child.exitCode, stderr }));
+    // On an overloaded host, an owner really stalls, and rightly warns of that.
+    const stall = /^.*this process blocked its event loop.*\n(\(Use .*\n)?/m;
+    const exits = survivors.map(({ child, stderr }) => ({ code: child.exitCode, stderr: stderr.replace(stall, '') }));
     expect(exits).toEqual(Array(processCount).fill({ code: 0, stderr: '' }));
 
     await using db = await open({ dataDir: this.dataDir });

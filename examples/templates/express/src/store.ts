@@ -9,12 +9,11 @@ const peerHost = process.env.PEER_HOST;
  * scripts on the same host can call it too, and share the data directory.
  */
 export function openStore(): Promise<Quorate> {
-  const storage = { dataDir: 'data', shared: process.platform !== 'win32' };
+  // The thread keeps a busy event loop from delaying other processes and replicas. It takes about 55 MB.
+  const storage = { dataDir: 'data', shared: process.platform !== 'win32', thread: true };
   if (replicas === undefined) return open(storage);
   return open({
     ...storage,
-    // Keeps a busy event loop from delaying the other replicas.
-    thread: true,
     cluster: {
       join: replicas,
       // Further replicas are spares, and take over from voters that go away.

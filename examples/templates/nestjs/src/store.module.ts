@@ -3,7 +3,8 @@ import { Module, type OnApplicationShutdown } from '@nestjs/common';
 import { open, Quorate } from 'quorate';
 
 function openStore(): Promise<Quorate> {
-  return open({ dataDir: dataDir(), shared: process.platform !== 'win32' });
+  // The thread keeps a busy event loop from delaying other processes. It takes about 55 MB.
+  return open({ dataDir: dataDir(), shared: process.platform !== 'win32', thread: true });
 }
 
 /** The build deletes its output directory, so production needs a path outside the project. */

@@ -16,6 +16,8 @@ export interface DirectoryOwnerOptions {
   readonly broken: AbortSignal;
   /** Whether a process of this host has already called `leave()`. */
   readonly isLeaving: boolean;
+  /** Monitors the event loop, if the application runs on it too. Returns a function that stops that. */
+  readonly watchLoop: () => (() => void) | undefined;
   /** Serves `methods` on the directory's socket. */
   readonly listen: (methods: readonly ServiceMethod[]) => Promise<DirectorySocket>;
   /** Starts the replica. A leaving one takes no seat. */
@@ -50,6 +52,8 @@ export class DirectoryOwner implements Replica {
   /** The streams of the attached processes, each with the last state that it was sent. */
   readonly #attached = new Map<ServerStream<Buffer>, Buffer>();
   #timer: Timer | undefined;
+  /** Set only while a stall would delay another process. */
+  #unwatchLoop: (() => void) | undefined;
   #socket: DirectorySocket | undefined;
   #replica: Replica | undefined;
   #isClosing = false;
@@ -139,6 +143,7 @@ export class DirectoryOwner implements Replica {
     this.#isClosing = true;
     const closed = this.#socket?.close(limitMs);
     this.#timer?.cancel();
+    this.#unwatchLoop?.();
     for (const stream of [...this.#attached.keys()]) stream.end();
     this.#forwarder.endStreams();
     await closed;
@@ -157,7 +162,12 @@ export class DirectoryOwner implements Replica {
   #publish(): void {
     const { clock, settings } = this.#options;
     this.#timer?.cancel();
-    if (this.#isClosing || this.#attached.size === 0) return;
+    if (this.#isClosing || this.#attached.size === 0) {
+      this.#unwatchLoop?.();
+      this.#unwatchLoop = undefined;
+      return;
+    }
+    if (this.#replica !== undefined) this.#unwatchLoop ??= this.#options.watchLoop();
     const state = encodeOwnerState({ settings, status: this.#replica?.status, isLeaving: this.#isLeaving });
     for (const [stream, last] of this.#attached) {
       // A frozen process gets only the newest state, once it reads again.

@@ -44,6 +44,8 @@ export interface Platform {
   memoryLimitBytes?(options: OpenOptions): number | undefined;
   /** Warns if the event loop keeps delaying Raft. Returns a function that stops monitoring it. */
   watchLoop?(logger: Logger): () => void;
+  /** Like {@link watchLoop}, for stalls that delay the other processes of a shared directory. */
+  watchOwnerLoop?(logger: Logger): () => void;
 }
 
 export interface MemberSetup {

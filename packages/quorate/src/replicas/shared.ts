@@ -41,6 +41,7 @@ export function startOwner(options: OpenOptions, settings: Settings, context: Re
     settings,
     broken,
     isLeaving,
+    watchLoop: () => (options.thread === true ? undefined : platform.watchOwnerLoop?.(logs.notices)),
     listen: (methods) => storage.listen!(methods, logs),
     startReplica: (isLeavingNow) => startReplica(options, { ...context, isLeaving: isLeavingNow }),
   });
