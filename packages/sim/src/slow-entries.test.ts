@@ -7,7 +7,7 @@ const { put, range } = services.kv.methods;
 const key = Buffer.from('key');
 
 test.each(['leader', 'follower'])('a slow put through a %s causes no election, slow read or resend', async (role) => {
-  const cluster = new SimCluster({ seed: 1, size: 3 });
+  const cluster = new SimCluster({ seed: 1, size: 3, config: {} });
   await cluster.simulate(async () => {
     const { members, network, requests, scheduler, config } = cluster;
     cluster.start();
