@@ -15,7 +15,7 @@ export interface WorkerData {
 
 const missingEntry =
   "thread: true needs quorate's file dist/member-thread.js, which a bundle lacks; mark quorate as external in " +
-  'the bundler (in Next.js, with serverExternalPackages) and deploy it in node_modules, or remove the option';
+  "the bundler (in Next.js, set serverExternalPackages: ['quorate']) and deploy it in node_modules, or remove the option";
 const heapAdvice = 'its heap is full; raise --max-old-space-size, which applies to each thread';
 
 const resolveEntry = (): string => createRequire(import.meta.url).resolve('#member-thread');
