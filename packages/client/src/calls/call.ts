@@ -69,11 +69,11 @@ export class Call implements WaitLimits, AttemptListener {
     return this.options.signal;
   }
 
-  /** Undefined if the attempt must not be interrupted. Valid after {@link takeId}. */
-  get flightKind(): FlightKind | undefined {
+  /** The kind of the current attempt. Valid after {@link takeId}. */
+  get flightKind(): FlightKind {
     if (this.method.parks === true) return 'lasting';
-    if (this.mode === 'never') return undefined;
-    return this.isRead || this.mode === 'always' || this.write?.hasId === true ? 'retriable' : undefined;
+    if (this.mode === 'never') return 'final';
+    return this.isRead || this.mode === 'always' || this.write?.hasId === true ? 'retriable' : 'final';
   }
 
   /** Returns the request ID of the attempt, if it is a write and its endpoint has a session. */

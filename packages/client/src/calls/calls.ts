@@ -211,7 +211,7 @@ export class Calls implements Caller {
     const call = this.#start(method, request, options);
     const { messages, first } = await this.#withRetries(call, streamExchange);
     // A download needs no leader once it has begun, but a stream such as Observe does.
-    const flight = this.#track(call, method.parks === true ? 'lasting' : undefined);
+    const flight = method.parks === true ? this.#track(call, 'lasting') : undefined;
     if (flight !== undefined) flight.call = call.flight?.call;
     try {
       for (let next = first; next.done !== true; next = await messages.next()) yield method.response.decode(next.value);
@@ -323,9 +323,9 @@ export class Calls implements Caller {
     return exchange.send(call, this.#attempt(call, call.credentials!), id);
   }
 
-  /** Lets the pool interrupt an attempt, unless the call has no other endpoint to go to. */
-  #track({ only, slot, sentMs }: Call, kind: FlightKind | undefined): Flight | undefined {
-    if (only !== undefined || kind === undefined) return undefined;
+  /** Lets the pool monitor an attempt, unless the call has no other endpoint to go to. */
+  #track({ only, slot, sentMs }: Call, kind: FlightKind): Flight | undefined {
+    if (only !== undefined) return undefined;
     return this.#pool.monitorOf(slot!)?.track(slot!, kind, sentMs);
   }
 

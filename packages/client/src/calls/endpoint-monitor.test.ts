@@ -75,6 +75,14 @@ describe('a member without a leader', () => {
     expect(endpoints).toEqual([['a:1', ...all], all, ['a:1', 'b:1']]);
   });
 
+  test('is avoided as soon as a write without a request ID waits there', async () => {
+    const cluster = await connected();
+    cluster.hasSessions = false;
+    cluster.faults.set('a:1', 'leaderless');
+    for (let i = 0; i < 5; i++, await cluster.clock.run(500)) void cluster.client.kv.put('k', 'v');
+    expect(cluster.endpointsOf('Put')).toEqual([...all, 'b:1', 'c:1']);
+  });
+
   test('is avoided after one short timeout, until it has a leader again', async () => {
     const cluster = await connected();
     const { clock, client, faults } = cluster;

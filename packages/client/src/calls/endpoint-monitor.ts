@@ -60,7 +60,7 @@ export class EndpointMonitor {
     this.#options = options;
   }
 
-  /** Registers an attempt that may be interrupted. The caller must end it. */
+  /** Registers an attempt in flight. The caller must end it. */
   track(slot: Slot, kind: FlightKind, sentMs: number): Flight {
     this.#schedule();
     return new Flight(slot.flights, kind, sentMs);
@@ -108,12 +108,11 @@ export class EndpointMonitor {
     for (const slot of this.#slots) {
       const { flights, hasFailedCall, isAvoided, checkedMs } = slot;
       if (flights.length > 0 || hasFailedCall) this.#schedule();
-      const hasWaited = (kind: FlightKind, ms: number): boolean =>
-        flights.some((flight) => flight.kind === kind && nowMs - flight.sentMs >= ms);
-      const isUrgent = hasFailedCall || hasWaited('retriable', tickMs);
+      const waiting = flights.filter(({ sentMs }) => nowMs - sentMs >= tickMs);
+      const isUrgent = hasFailedCall || waiting.some(({ kind }) => kind !== 'lasting');
       if (nowMs - checkedMs < (isUrgent ? urgentIntervalMs : routineIntervalMs)) continue;
       if (isUrgent || isAvoided) void this.#check(slot, (one) => this.#probeRead(one));
-      else if (hasWaited('lasting', tickMs)) void this.#check(slot, (one) => this.probeLeader(one));
+      else if (waiting.length > 0) void this.#check(slot, (one) => this.probeLeader(one));
     }
   };
 
@@ -172,6 +171,6 @@ function isFault(health: Health): health is Fault {
 /** Interrupts attempts as if their connection had been lost. A member that hears its leader still serves streams. */
 function evacuate({ flights, endpoint }: Slot, fault: Fault): void {
   const failure = { status: Status.UNAVAILABLE, details: faults[fault], endpoint: endpoint.text, sent: true };
-  const affected = flights.filter(({ kind }) => kind === 'retriable' || fault === 'leaderless');
+  const affected = flights.filter(({ kind }) => kind === 'retriable' || (kind === 'lasting' && fault === 'leaderless'));
   for (const flight of affected.sort((a, b) => a.sentMs - b.sentMs)) flight.interrupt(new RpcError(failure));
 }

@@ -1,8 +1,11 @@
-/** The attempts in flight that the endpoint pool may interrupt, so that they continue elsewhere. */
+/** The attempts in flight that the endpoint pool monitors, and may interrupt so that they continue elsewhere. */
 import type { Interruptible } from '../transport/channel.ts';
 
-/** A `retriable` attempt normally ends soon. A `lasting` one is a stream, or a parked call such as Lock. */
-export type FlightKind = 'retriable' | 'lasting';
+/**
+ * A `lasting` attempt is a stream, or a parked call such as Lock. The others normally end soon. A `final`
+ * one cannot be retried, so it is never interrupted.
+ */
+export type FlightKind = 'retriable' | 'final' | 'lasting';
 
 /** An attempt in flight. It uses `private` instead of `#` fields, which cost more per object. */
 export class Flight implements Interruptible {
