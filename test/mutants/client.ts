@@ -184,8 +184,8 @@ export const client: readonly Mutant[] = [
     {
       id: 'embedded-write-without-id',
       fault: 'The first attempt of an embedded write has no request ID, so its retry executes it again.',
-      from: 'const id = call.takeId();',
-      to: 'const id = call.takeId() && undefined;',
+      from: 'const id = call.takeId();\n    return',
+      to: 'const id = call.takeId() && undefined;\n    return',
     },
     {
       id: 'write-overtakes-session',
