@@ -107,6 +107,23 @@ describe('a member without a leader', () => {
   });
 });
 
+test('a member that accepts connections but holds its probes keeps its calls, and gets no more until it responds', async () => {
+  const cluster = await connected();
+  const { clock, client, faults } = cluster;
+  const keepReading = async (): Promise<void> => {
+    for (let i = 0; i < 60; i++, await clock.run(200)) await clock.settle(client.kv.get('k', {}, { timeoutMs: 10 }));
+  };
+  faults.set('a:1', 'silent');
+  const slow = client.kv.get('k');
+  await clock.run(3_000);
+  await keepReading();
+  faults.clear();
+  await clock.settle(slow);
+  expect(cluster.endpointsOf('Range').filter((endpoint) => endpoint !== 'a:1')).toHaveLength(60);
+  await keepReading();
+  expect(cluster.endpointsOf('Range').slice(-3).sort()).toEqual(all);
+});
+
 test.each([501.5, 1_500, 30_000])('nothing moves or reconnects during an election of %d ms', async (durationMs) => {
   const cluster = await connected();
   const { clock, client, faults, connections } = cluster;

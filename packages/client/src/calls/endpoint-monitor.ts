@@ -34,7 +34,7 @@ const faults = {
 } as const;
 
 type Fault = keyof typeof faults;
-type Health = Fault | 'serving' | 'unknown';
+type Health = Fault | 'serving' | 'silent' | 'connecting' | 'unknown';
 
 const tickMs = 500;
 /** Probe interval of an endpoint whose calls are slow or fail. */
@@ -79,13 +79,14 @@ export class EndpointMonitor {
     const sentMs = this.#options.clock.nowMs();
     if (channel?.isConnected !== true) {
       if (slot.downUntilMs <= sentMs) this.#pool.dial(slot);
-      return slot.misses > 0 ? 'unreachable' : 'unknown';
+      return slot.misses > 0 ? 'unreachable' : 'connecting';
     }
     slot.pendingSinceMs ??= sentMs;
     const failure = await this.#send(slot, services.health.methods.check.path, emptyBytes, requireLeader);
-    if (slot.channel !== channel) return 'unknown';
+    if (slot.channel !== channel) return isTimeout(failure) ? 'silent' : 'connecting';
     if (!isTimeout(failure)) this.#pool.responded(slot);
     else if ((slot.pendingSinceMs ?? sentMs + 1) <= sentMs) this.#pool.unresponsive(slot);
+    if (isTimeout(failure)) return 'silent';
     if (kvCodeOf(failure) === 'noLeader') return 'leaderless';
     // A proxy may lack the health service.
     const isServing = failure === undefined || (failure instanceof RpcError && failure.status === Status.UNIMPLEMENTED);
@@ -124,7 +125,9 @@ export class EndpointMonitor {
     // The second probe rules out that an election has ended in between.
     if (isFault(health)) health = (await this.#hasAlternative(slot)) ? await probe(slot) : 'unknown';
     slot.checkedMs = beganMs;
-    slot.isAvoided = health === 'leaderless' || health === 'stalled';
+    // A new connection says nothing about its member.
+    if (health !== 'connecting')
+      slot.isAvoided = health === 'leaderless' || health === 'stalled' || health === 'silent';
     if (isFault(health) && !this.#isClosed) evacuate(slot, health);
   }
 

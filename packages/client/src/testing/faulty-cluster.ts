@@ -17,8 +17,11 @@ import { Client } from '../client.ts';
 import { type ChannelConnection, type ConnectionEvents, Http2Channel } from '../transport/http2-channel.ts';
 import { VirtualClock } from './virtual-clock.ts';
 
-/** A `oneWay` member hears its leader but cannot reach it. A `vanished` one sends no packets. */
-export type MemberFault = 'leaderless' | 'oneWay' | 'vanished';
+/**
+ * A `oneWay` member hears its leader but cannot reach it. A `silent` one accepts connections, but
+ * holds all calls. A `vanished` one sends no packets.
+ */
+export type MemberFault = 'leaderless' | 'oneWay' | 'silent' | 'vanished';
 
 type CallOptions = Parameters<ChannelConnection['open']>[2];
 
@@ -102,7 +105,8 @@ export class FaultyConnection implements ChannelConnection {
       if (path === openSessionMethod.path && !hasSessions) end({ code: Status.UNIMPLEMENTED, message: 'unknown' });
       else if (fault === 'leaderless' && metadata?.['hasleader'] === 'true')
         end({ code: Status.UNAVAILABLE, message: kvErrors.noLeader.message });
-      else if (fault !== undefined && needsLeader(method, bytes)) clock.after(pollMs, () => serve(bytes));
+      else if (fault === 'silent' || (fault !== undefined && needsLeader(method, bytes)))
+        clock.after(pollMs, () => serve(bytes));
       else {
         listener.onMessage(responseTo(method, bytes));
         if (!['Watch', 'LeaseKeepAlive', 'Observe'].includes(method)) end({ code: Status.OK, message: '' });
