@@ -25,6 +25,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['pubsub', { summary: 'throughput and latency of pub/sub, compared with Redis' }],
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
   ['pauses', { summary: 'put latency during compaction, defragmentation and backups' }],
+  ['auto-defrag', { summary: 'duration, memory and put latency of an automatic defragmentation' }],
   ['restarts', { summary: 'write outage and recovery time when a member is killed' }],
   ['compare', { summary: 'this checkout, compared with another build of kvd' }],
   ['compare-embedded', { summary: 'the embedded library of this checkout, compared with another build' }],

@@ -14,10 +14,11 @@ export interface Filling {
   readonly valueBytes: number;
   /** Puts per transaction. By default, each put is a separate request. */
   readonly putsPerTxn?: number;
+  /** Number of concurrent requests. Defaults to 500. */
+  readonly callers?: number;
 }
 
 const connectionCount = 20;
-const callers = 500;
 /**
  * This stride is coprime with round key counts, so it visits every key once, each far from the
  * previous one.
@@ -36,7 +37,7 @@ export function scatteredKey(put: number, from: number, to: number): Buffer {
 
 /** Writes the keys and resolves once all puts are acknowledged. Rejects if one fails. */
 export async function fill(filling: Filling): Promise<void> {
-  const { endpoint, from, to, count = to - from, valueBytes, putsPerTxn = 1 } = filling;
+  const { endpoint, from, to, count = to - from, valueBytes, putsPerTxn = 1, callers = 500 } = filling;
   const connections = await Promise.all(Array.from({ length: connectionCount }, () => Connection.open(endpoint)));
   const { put, txn } = services.kv.methods;
   const value = Buffer.alloc(valueBytes, 'v');

@@ -5,14 +5,11 @@
  *
  *   npm run bench -- pauses [--rounds 3] [--per-second 500] [--members 1,3] [--while ranges] [--only kvd]
  */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { resultsDirectory, writeResults } from '../common/results.ts';
-import type { PacedCommand, PacedReport, PacedTask } from '../generator/paced.ts';
+import { PacedPuts } from '../generator/paced-puts.ts';
 import { serversToCompare } from '../load/side-by-side.ts';
 import { Cluster } from '../servers/cluster.ts';
 import type { LoopReport } from '../servers/loop-probe.ts';
@@ -42,36 +39,7 @@ const { values } = parseArgs({
 const warmUpMs = 5_000;
 const basePorts = { kvd: 23_590, etcd: 24_590 } as const;
 
-/** Controls the child process that sends puts at a fixed rate. */
-class Puts {
-  readonly #child: ChildProcess;
-
-  constructor(endpoint: string) {
-    const perSecond = Number(values['per-second']);
-    // Each key is written once per second.
-    const task: PacedTask = { endpoint, perSecond, valueBytes: 256, keyCount: perSecond };
-    const program = join(dirname(fileURLToPath(import.meta.url)), '..', 'generator', 'paced.js');
-    const stdio = ['ignore', 'inherit', 'inherit', 'ipc'] as const;
-    this.#child = spawn(process.execPath, [program, JSON.stringify(task)], { stdio: [...stdio] });
-  }
-
-  send(command: PacedCommand): void {
-    this.#child.send(command);
-  }
-
-  async report(): Promise<PacedReport> {
-    this.send('report');
-    return (await once(this.#child, 'message'))[0] as PacedReport;
-  }
-
-  async end(): Promise<void> {
-    const exited = once(this.#child, 'exit');
-    this.#child.disconnect();
-    await exited;
-  }
-}
-
-async function measure(server: Cluster, puts: Puts, { name, run }: Disturbance): Promise<PauseSample> {
+async function measure(server: Cluster, puts: PacedPuts, { name, run }: Disturbance): Promise<PauseSample> {
   await puts.report();
   const findings: Findings = { tookMs: 0, loopP99Ms: 0, loopMaxMs: 0, loopWorkMaxMs: 0 };
   await run(server, async (work) => {
@@ -106,7 +74,7 @@ async function measureAll(
   try {
     const endpoint = server.endpoints[0]!;
     await prepare(endpoint);
-    const puts = new Puts(endpoint);
+    const puts = new PacedPuts(endpoint, Number(values['per-second']));
     await pause(warmUpMs);
     for (const disturbance of disturbances.filter(isWanted)) {
       const sample = await measure(server, puts, disturbance);
