@@ -124,6 +124,16 @@ test('a member that accepts connections but holds its probes keeps its calls, an
   expect(cluster.endpointsOf('Range').slice(-3).sort()).toEqual(all);
 });
 
+test('a member that hears its leader but cannot reach it loses the watch of an idle client', async () => {
+  const cluster = await connected();
+  cluster.client.watch('k');
+  await cluster.clock.run(31_000);
+  expect(cluster.endpointsOf('MemberList')).toHaveLength(2);
+  cluster.faults.set('a:1', 'oneWay');
+  await cluster.clock.run(20_000);
+  expect(cluster.endpointsOf('Watch')).toEqual(['a:1', 'b:1']);
+});
+
 test.each([501.5, 1_500, 30_000])('nothing moves or reconnects during an election of %d ms', async (durationMs) => {
   const cluster = await connected();
   const { clock, client, faults, connections } = cluster;

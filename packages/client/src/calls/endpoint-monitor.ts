@@ -41,6 +41,8 @@ const tickMs = 500;
 const urgentIntervalMs = 1_000;
 /** Probe interval of an endpoint that has streams or is avoided. */
 const routineIntervalMs = 3_000;
+/** A read costs the cluster a round of heartbeats, so only one in this many routine probes includes it. */
+const routineProbesPerRead = 5;
 const probeTimeoutMinMs = 2_000;
 const probeTimeoutMaxMs = 10_000;
 const requireLeader = { hasleader: 'true' };
@@ -113,7 +115,10 @@ export class EndpointMonitor {
       const isUrgent = hasFailedCall || waiting.some(({ kind }) => kind !== 'lasting');
       if (nowMs - checkedMs < (isUrgent ? urgentIntervalMs : routineIntervalMs)) continue;
       if (isUrgent || isAvoided) void this.#check(slot, (one) => this.#probeRead(one));
-      else if (waiting.length > 0) void this.#check(slot, (one) => this.probeLeader(one));
+      else if (waiting.length > 0) {
+        const reads = ++slot.routineProbes % routineProbesPerRead === 0;
+        void this.#check(slot, (one) => (reads ? this.#probeRead(one) : this.probeLeader(one)));
+      }
     }
   };
 
@@ -171,9 +176,11 @@ function isFault(health: Health): health is Fault {
   return health in faults;
 }
 
-/** Interrupts attempts as if their connection had been lost. A member that hears its leader still serves streams. */
+/** Interrupts attempts as if their connection had been lost. */
 function evacuate({ flights, endpoint }: Slot, fault: Fault): void {
   const failure = { status: Status.UNAVAILABLE, details: faults[fault], endpoint: endpoint.text, sent: true };
-  const affected = flights.filter(({ kind }) => kind === 'retriable' || (kind === 'lasting' && fault === 'leaderless'));
+  const affected = flights.filter(
+    ({ kind }) => kind === 'retriable' || (kind === 'lasting' && fault !== 'unreachable'),
+  );
   for (const flight of affected.sort((a, b) => a.sentMs - b.sentMs)) flight.interrupt(new RpcError(failure));
 }

@@ -33,6 +33,8 @@ export interface Slot {
   hasFailedCall: boolean;
   /** Start time of the monitor's last check, or Infinity during one. */
   checkedMs: number;
+  /** Number of probes that only its streams and parked calls have caused. */
+  routineProbes: number;
 }
 
 export function newSlot(endpoint: Endpoint): Slot {
@@ -53,5 +55,6 @@ export function newSlot(endpoint: Endpoint): Slot {
     isAvoided: false,
     hasFailedCall: false,
     checkedMs: Number.NEGATIVE_INFINITY,
+    routineProbes: 0,
   };
 }
