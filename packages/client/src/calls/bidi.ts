@@ -3,7 +3,7 @@
  * endpoint health to the pool. Closing the client ends every stream, which is how watches and
  * keep-alives learn of it.
  */
-import { type MethodInfo, Status } from '@quorate/proto';
+import { type MethodInfo, Status, type WatchResponse, watchService } from '@quorate/proto';
 import { withStack } from '../common/caller-stack.ts';
 import { isTimeout, publicError, RpcError } from '../common/errors.ts';
 import type { BidiStream } from '../transport/channel.ts';
@@ -83,11 +83,14 @@ export class BidiStreams {
     try {
       for await (const bytes of stream.responses) {
         this.#pool.succeeded(slot);
+        const response = method.response.decode(bytes);
+        // On a watch stream, a member checks the token only for create requests.
+        const isChecked = method.path !== watchService.methods.watch.path || (response as WatchResponse).created;
         try {
-          yield method.response.decode(bytes);
+          yield response;
         } finally {
           // The token was valid unless the reader found an auth error in the response.
-          if (opened.brokenBy === undefined) this.#identity.accepted(credentials);
+          if (isChecked && opened.brokenBy === undefined) this.#identity.accepted(credentials);
         }
       }
     } catch (failure) {

@@ -145,6 +145,8 @@ test('rejects incomplete credentials and the auth option', () => {
 test('limits logins when new tokens are rejected immediately', async () => {
   const cluster = new Guarded();
   cluster.tokens.add = () => cluster.tokens;
+  // A progress response must not count as proof of a valid token.
+  cluster.watches.sendsEarlyProgress = true;
   const client = cluster.as(ann);
   expect(await cluster.clock.outcome(client.kv.get('a'))).toMatchObject({ reason: { code: 'invalidAuthToken' } });
   const watcher = client.watch('a');
