@@ -95,7 +95,7 @@ test.for<[violation: string, sabotage: Sabotage, operation?: string]>([
   ['a write through', eachDb(({ kv }) => vi.spyOn(kv, 'put').mockImplementation(never)), outage],
   ['reports that a voter may be stopped', reportStatus({}), outage],
   ['opened with an empty disk while a voter was away', newReplicas('db', {}), outage],
-  ['a spare to replace', keepMembers, outage],
+  ['a spare to replace', (fleet) => { fleet.isHealthy = false; return keepMembers(fleet); }, outage],
   ['a spare to replace', keepMembers, 'a hung disk'],
   ['quarantines intact data', () => vi.spyOn(Replica.prototype, 'quarantined').mockReturnValue(false), 'a voter with bad data'],
   ['opened while the quorum was down', newReplicas('openedMs', 1), 'new replicas during an outage of the quorum'],
