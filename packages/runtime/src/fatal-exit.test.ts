@@ -70,5 +70,6 @@ test('exits with code 1 and upgrade advice on data from a later version', () => 
 
 test('logs the advice for corruption once', () => {
   const { facts } = lastMoments(new CorruptionError('wal', 'crc mismatch', { offset: 8, advice: 'restore' }));
-  expect(facts).toEqual({ offset: 8, error: expect.stringMatching(/crc mismatch.*advice=restore/) });
+  const text = expect.stringContaining('crc mismatch (offset=8)');
+  expect(facts).toEqual({ offset: 8, advice: 'restore', error: text, stack: text });
 });

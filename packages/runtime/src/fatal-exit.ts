@@ -69,8 +69,14 @@ function fieldsOf(error: unknown): LogFields {
   const fields = { ...(error instanceof FatalError ? error.facts : {}), error: error.message };
   // A stack trace does not help an operator who has to free disk space.
   if (hasCode(error.cause, 'ENOSPC')) return { ...fields, advice: fullDiskAdvice };
-  // The message has the advice, which its own field and the stack trace would repeat.
-  if (error instanceof CorruptionError && 'advice' in fields) return { ...fields, advice: undefined };
+  // The message and the stack trace would each repeat the advice, which has its own field.
+  const withoutAdvice = (text?: string): string | undefined =>
+    'advice' in fields ? text?.replace(`, advice=${fields.advice}`, '') : text;
   const cause = error.cause instanceof Error ? error.cause.message : undefined;
-  return { ...fields, cause: error.message.includes(cause ?? '') ? undefined : cause, stack: error.stack };
+  return {
+    ...fields,
+    error: withoutAdvice(error.message),
+    cause: error.message.includes(cause ?? '') ? undefined : cause,
+    stack: withoutAdvice(error.stack),
+  };
 }
