@@ -59,6 +59,7 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
     for (;;) {
       const value = this.#changes.shift();
       if (value !== undefined && this.#signal?.aborted) {
+        this.#changes = new Fifo();
         this.cancel();
         throw this.#signal.reason;
       }
@@ -77,7 +78,6 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
 
   /** Cancels the watch. */
   cancel(): void {
-    this.#changes = new Fifo();
     this.#watcher.cancel();
   }
 

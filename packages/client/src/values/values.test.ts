@@ -544,7 +544,7 @@ describe('follow with an asynchronous parse function', () => {
   });
 });
 
-test('an aborted scan or watch, and a canceled watch, yield nothing more from their buffers', async () => {
+test('an aborted scan or watch yields nothing more, but a canceled watch finishes its revision', async () => {
   const { client, text } = setUp();
   const stop = new AbortController();
   const { signal } = stop;
@@ -557,5 +557,6 @@ test('an aborted scan or watch, and a canceled watch, yield nothing more from th
   canceled.cancel();
   await expect(scan.next()).rejects.toBe(signal.reason);
   await expect(aborted.next()).rejects.toBe(signal.reason);
+  expect(await canceled.next()).toMatchObject({ value: { key: 'k/2' } });
   expect(await canceled.next()).toEqual({ done: true, value: undefined });
 });
