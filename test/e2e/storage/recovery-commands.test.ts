@@ -47,6 +47,16 @@ async function prepare(layout: Layout) {
   return { home, real, run, files };
 }
 
+test('Restore a backup keeps the path and the owner of a separate WAL directory', async () => {
+  const { home, run } = await prepare('a symbolic link');
+  const script = recoveryCommands('Restore a backup', 'data').script.replace('--mark-compacted', '$& --wal-dir wal');
+  await run('mv data/wal .');
+  expect(await run(script)).toMatchObject(failure);
+  expect(await run(`mkdir wal.old && mv wal/* wal.old\n${script}`)).toMatchObject({ code: 0 });
+  const wal = join(home, 'wal');
+  expect(fs.readdirSync(wal).map((name) => fs.statSync(join(wal, name)).uid)).toEqual([ownerId]);
+});
+
 for (const layout of ['a symbolic link', 'a mount point'] as const) {
   describe(`on ${layout}`, needs('unshare as root', canMount || layout === 'a symbolic link'), () => {
     test.for([
