@@ -3,7 +3,7 @@ import type { Clock } from '@quorate/base';
 import type { KvError, MethodInfo } from '@quorate/proto';
 import type { CallOptions } from './call-options.ts';
 import type { ConflictQueues } from './conflict-queues.ts';
-import type { SharedLeases } from './ttl-leases.ts';
+import type { SharedLeases } from './shared-leases.ts';
 
 /** A bidirectional streaming call to one member. */
 export interface BidiCall<Request, Response> {

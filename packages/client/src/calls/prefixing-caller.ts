@@ -10,7 +10,7 @@ import type { BidiCall, Caller } from './caller.ts';
 import type { Scope } from './caller-access.ts';
 import { ConflictQueues } from './conflict-queues.ts';
 import { Prefix, type Translation, translationOf } from './prefixing.ts';
-import { SharedLeases } from './ttl-leases.ts';
+import { SharedLeases } from './shared-leases.ts';
 
 export class PrefixingCaller implements Caller {
   readonly turns: ConflictQueues;

@@ -6,7 +6,8 @@ import { expect, test, vi } from 'vitest';
 import { Session } from '../locks/session.ts';
 import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
 import { warningsOf } from '../testing/warnings.ts';
-import { SharedLeases, warnOfMilliseconds, withTtlLeases } from './ttl-leases.ts';
+import { SharedLeases } from './shared-leases.ts';
+import { warnOfMilliseconds, withTtlLeases } from './ttl-leases.ts';
 
 /** Expiry time by lease id. */
 function endsOf(cluster: MiniCluster): Map<bigint, number> {
@@ -26,7 +27,31 @@ test('repeated writes with a TTL share a few leases across all namespaces', asyn
     await client.namespace(`tenant/${i % 7}/`).json.put('session', i, { ttl: 86_400 });
     cluster.clock.skip(100);
   }
-  expect(cluster.leases.size).toBe(10 + 3);
+  expect(cluster.leases.size).toBe(10 + 1);
+});
+
+test('equal keys of different namespaces count separately toward the limit of a lease', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  for (let i = 0; i < 1_011; i += 1) await client.namespace(`tenant/${i}/`).json.put('session', i, { ttl: 86_400 });
+  expect(cluster.leases.size).toBe(10 + 2);
+});
+
+test.for([
+  { keyCount: 1, writeCount: 30_000, sharedCount: 1 },
+  { keyCount: 5_000, writeCount: 30_000, sharedCount: 5 },
+  // The oldest leases have been forgotten when their keys are rewritten.
+  { keyCount: 103_000, writeCount: 104_000, sharedCount: 104 },
+])('$writeCount writes of $keyCount keys share $sharedCount leases', ({ keyCount, writeCount, sharedCount }) => {
+  const shared = new SharedLeases(new ManualClock());
+  const service = { grant: async () => ({ id: 1n }), revoke: async () => {} };
+  const keysByLease = new Map<object, Set<number>>();
+  for (let i = 0; i < writeCount; i++) {
+    const lease = shared.take(service, 86_400, {}, i % keyCount);
+    keysByLease.set(lease, (keysByLease.get(lease) ?? new Set<number>()).add(i % keyCount));
+  }
+  expect(keysByLease.size).toBe(10 + sharedCount);
+  expect(Math.max(...[...keysByLease.values()].map(({ size }) => size))).toBe(Math.min(keyCount, 1_000));
 });
 
 test('a few keys expire on time, many keys up to 5% late, and none early', async () => {
@@ -99,7 +124,8 @@ test('stops sharing a lease after a denied write, because it may hold a key that
   for (let i = 0; i < 12; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
   const denied = new KvError('permissionDenied');
   const write = vi.fn(() => Promise.reject(denied));
-  for (let i = 0; i < 20; i += 1) await expect(withTtlLeases(client, new Set([600]), {}, write)).rejects.toBe(denied);
+  for (let i = 0; i < 20; i += 1)
+    await expect(withTtlLeases(client, { ttls: [600], keys: ['denied'] }, {}, write)).rejects.toBe(denied);
   // Ten keys have their own leases, two share one, and the denied writes have granted one more.
   expect([write.mock.calls.length, cluster.leases.size]).toEqual([20, 12]);
   await client.text.put('k/12', 'v', { ttl: 600 });
@@ -113,7 +139,9 @@ test('denied writes between permitted ones replace the shared lease once in ten 
   for (const leaseCount of [12, 13]) {
     for (let i = 0; i < 30; i += 1) {
       await client.text.put(`k/${i}`, 'v', { ttl: 600 });
-      await expect(withTtlLeases(client, new Set([600]), {}, deny)).rejects.toThrow('permission denied');
+      await expect(withTtlLeases(client, { ttls: [600], keys: ['denied'] }, {}, deny)).rejects.toThrow(
+        'permission denied',
+      );
     }
     expect(cluster.leases.size).toBe(leaseCount);
     await cluster.clock.run(10_000);

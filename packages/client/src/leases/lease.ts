@@ -16,7 +16,8 @@ import {
   resolveCallOptions,
 } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
-import { SharedLeases, warnOfMilliseconds } from '../calls/ttl-leases.ts';
+import { SharedLeases } from '../calls/shared-leases.ts';
+import { warnOfMilliseconds } from '../calls/ttl-leases.ts';
 import { withStack } from '../common/caller-stack.ts';
 import {
   checkArgumentCount,

@@ -270,7 +270,8 @@ class Attempt implements Atomic {
     let response: TxnResponse;
     if (ttls.size === 0) response = await this.#send(keys, noLeases, call);
     else {
-      await withTtlLeases(this.#space, ttls, call, async (leases) => {
+      const expiring = [...this.#writes].flatMap(([key, { ttl }]) => (ttl === undefined ? [] : key));
+      await withTtlLeases(this.#space, { ttls, keys: expiring }, call, async (leases) => {
         response = await this.#send(keys, leases, call);
         // A retry may have conflicted with its own first attempt, whose keys need the leases.
         return response.succeeded || call.retry === 'always';

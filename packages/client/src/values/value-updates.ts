@@ -271,7 +271,7 @@ export class ValueUpdates<Base> {
       this.#txn(key, { compare: isUnchanged, success: [op.put(key, value, options)], failure: [op.get(key)] }, call);
     if (ttl === undefined) return send(current.value === undefined ? {} : { ignoreLease: true });
     let response: BatchedTxnResult;
-    await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
+    await withTtlLeases(this.#space, { ttls: [ttl], keys: [key] }, call, async (leases) => {
       response = await send({ lease: leases.get(ttl)! });
       return response.succeeded;
     });

@@ -492,7 +492,7 @@ export class Values<Base> {
   async #sendWithTtl(put: Put, ttl: number, call: CallOptions): Promise<number | undefined> {
     checkValueTtl(ttl);
     let revision: number | undefined;
-    await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
+    await withTtlLeases(this.#space, { ttls: [ttl], keys: [put.key] }, call, async (leases) => {
       revision = await this.#send({ ...put, options: { ...put.options, lease: leases.get(ttl)! } }, call);
       // A retry's condition may have failed on its own first attempt, whose key needs the lease.
       return revision !== undefined || call.retry === 'always';

@@ -174,7 +174,7 @@ export class StoredEntries<Value> {
   /** Returns the revision of the write, or `unstoredRevision` if the claim was revoked. */
   async #write(key: string, text: string, ttl: number, limits: Limits, claim?: Claim): Promise<number> {
     let revision = unstoredRevision;
-    await withTtlLeases(this.#db, new Set([ttl]), limits, async (leases) => {
+    await withTtlLeases(this.#db, { ttls: [ttl], keys: [this.#valueKey(key)] }, limits, async (leases) => {
       const request = {
         compare: claim === undefined ? [] : [isHeld(claim)],
         success: [op.put(this.#valueKey(key), text, { lease: leases.get(ttl)! }), op.delete(this.#claimKey(key))],

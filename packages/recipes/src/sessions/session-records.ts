@@ -158,7 +158,7 @@ export class SessionRecords {
     const text = JSON.stringify(session);
     // Comparing the value of a missing key is false, so the write goes into the failure branch.
     const isDestroyed = [compare.value(key, '=', tombstone)];
-    await this.#txn(write.leaseTtl, false, (lease) => {
+    await this.#txn(key, write.leaseTtl, false, (lease) => {
       const put = op.put(key, withDeadline(text, write.deadlineMs, lease), { lease });
       if (userKey === undefined) return { compare: isDestroyed, failure: [put] };
       const isEnded = [compare.value(userKey, '=', ended)];
@@ -192,7 +192,7 @@ export class SessionRecords {
           : { compare: guards, success: [op.delete(key)] };
       const isWritten =
         ttl > 0
-          ? await this.#txn(leaseTtl, true, (lease) => ({ compare: guards, success: puts(lease) }))
+          ? await this.#txn(key, leaseTtl, true, (lease) => ({ compare: guards, success: puts(lease) }))
           : (await this.#db.kv.txn(pastDue(), this.#call)).succeeded;
       if (isWritten) return true;
     }
@@ -218,7 +218,7 @@ export class SessionRecords {
     const known = this.#knownMaxAges.get(session);
     if (known !== undefined && known.maxAge === maxAge && maxAgeOf(fields) !== maxAge) return;
     const text = JSON.stringify({ ...fields, cookie });
-    await withTtlLeases(this.#db, new Set([write.leaseTtl]), this.#call, async (leases) => {
+    await withTtlLeases(this.#db, { ttls: [write.leaseTtl], keys: [stored.key] }, this.#call, async (leases) => {
       const lease = leases.get(write.leaseTtl)!;
       let [current, json] = [stored, text];
       for (let attempt = 0; attempt < attemptsMax; attempt++) {
@@ -249,7 +249,7 @@ export class SessionRecords {
     this.#lastWrites.delete(id);
     const key = prefix + id;
     try {
-      await this.#txn(tombstoneTtl, true, (lease) => ({
+      await this.#txn(key, tombstoneTtl, true, (lease) => ({
         compare: [compare.value(key, '!=', tombstone)],
         success: [op.put(key, tombstone, { lease })],
       }));
@@ -340,9 +340,9 @@ export class SessionRecords {
    * Runs a transaction under a lease of `ttl` seconds. `writesOn` is the outcome of the comparison
    * whose branch uses the lease. Returns whether that branch ran.
    */
-  async #txn(ttl: number, writesOn: boolean, request: (lease: bigint) => TxnRequest): Promise<boolean> {
+  async #txn(key: string, ttl: number, writesOn: boolean, request: (lease: bigint) => TxnRequest): Promise<boolean> {
     let isWritten = false;
-    await withTtlLeases(this.#db, new Set([ttl]), this.#call, async (leases) => {
+    await withTtlLeases(this.#db, { ttls: [ttl], keys: [key] }, this.#call, async (leases) => {
       const { succeeded } = await this.#db.kv.txn(request(leases.get(ttl)!), this.#call);
       isWritten = succeeded === writesOn;
       // A resent transaction may have failed on its own first attempt, whose key needs the lease.

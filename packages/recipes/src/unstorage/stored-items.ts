@@ -67,7 +67,7 @@ export class StoredItems {
     checkValueTtl(ttl);
     // As in Redis, an item outlasts the last millisecond of its TTL, because the clock rounds down.
     const deadlineMs = Math.floor(clock.wallMs() + ttl * 1_000) + 1;
-    await withTtlLeases(this.#db, new Set([ttl]), {}, async (leases) => {
+    await withTtlLeases(this.#db, { ttls: [ttl], keys: [this.prefix + key] }, {}, async (leases) => {
       const lease = leases.get(ttl)!;
       const putItem = op.put(this.prefix + key, value, { lease });
       try {
