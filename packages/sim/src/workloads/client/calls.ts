@@ -3,6 +3,7 @@
  * `retry: 'always'`, its result tells the truth, reads are linearizable, calls keep their
  * deadlines, and a key with a TTL never expires early.
  */
+import { sleep } from '@quorate/base';
 import { type CallOptions, compare, op, RpcError, StatusCode } from '@quorate/client';
 import { reachMaxMs } from '@quorate/client/internal';
 import type { RequestOp, TxnRequest } from '@quorate/proto';
@@ -37,8 +38,12 @@ export class Calls extends ClientWorkload {
     this.spawn('caller', 2, (actor) => {
       for (let i = 0; i < 2; i++) this.repeat(actor, 'a write', () => this.#write(actor));
       this.repeat(actor, 'a write with a TTL', () => this.#writeWithTtl(actor, longTtl ?? 2), longTtl ? 400 : 1_500);
-      this.repeat(actor, 'a read', () => this.#read(actor));
+      this.repeat(actor, 'a read', () => (this.#hasFaultyEndpoint ? this.#keepReading(actor) : this.#read(actor)));
     });
+  }
+
+  get #hasFaultyEndpoint(): boolean {
+    return this.phase === 'healed' && this.topology.isRemote && !this.topology.isHealthy;
   }
 
   #write(actor: Actor): Promise<void> {
@@ -115,9 +120,17 @@ export class Calls extends ClientWorkload {
     }
   }
 
-  async #read(actor: Actor): Promise<void> {
+  /** Fails if the client keeps returning to a faulty member. A single read could miss that member by chance. */
+  async #keepReading(actor: Actor): Promise<void> {
+    for (let i = 0; i < 15 && this.#hasFaultyEndpoint; i++) {
+      await this.#read(actor, { timeoutMs: 4_000 });
+      await sleep(actor.clock, 500);
+    }
+  }
+
+  async #read(actor: Actor, given?: CallOptions): Promise<void> {
     const key = `key/${this.random.below(3)}`;
-    const options = this.#callOptions(actor);
+    const options = given ?? this.#callOptions(actor);
     const [startedMs, floor] = [this.nowMs, this.#acknowledged];
     try {
       const value = await this.promptly(promptMs, 'a read', actor.space.text.get(key, options));

@@ -4,6 +4,8 @@ import type { SimApp } from '../../apps/sim-app.ts';
 import { appsOf } from '../../apps/sim-apps.ts';
 import { chance, pick } from '../../cluster/random.ts';
 import type { SimMember } from '../../cluster/sim-member.ts';
+import { linksBetween } from '../../cluster/sim-network.ts';
+import { namesOf } from '../../faults/network-faults.ts';
 import type { WorkloadContext } from '../workload.ts';
 import { credentialsOf } from './authentication.ts';
 import { calmDelays, calmOf } from './calm.ts';
@@ -48,23 +50,42 @@ export class RemoteClients implements Topology {
   }
 
   /**
-   * Also makes the members outside the quorum unreachable, so that clients must fail over. A watch
-   * on a reachable member without a leader waits, as documented. Short delays continue: a race
-   * that leaves a client stuck now is not hidden by a later fault.
+   * Clients must make progress whether or not they can reach the members outside the quorum. Short
+   * delays continue: a race that leaves a client stuck now is not hidden by a later fault.
    */
   healed(members: readonly SimMember[]): void {
     const { cluster, random } = this.#context;
-    const others = cluster.members.filter((member) => !members.includes(member)).map(({ name }) => name);
+    const others = cluster.members.filter((member) => !members.includes(member));
     this.isHealthy = others.length === 0;
     for (const app of this.#apps) {
       app.heal();
       if (app.isTarget) app.messageFaults = jitter;
-      app.cut(Number.POSITIVE_INFINITY, others);
-      if (others.length > 0 && chance(random, 85)) app.resetConnections();
     }
+    if (this.isHealthy) return;
+    // Unlike a real budget, a tiny one can hold up the probe on a client's new connection indefinitely.
+    const hasTinyBudget = cluster.onBudget !== undefined;
+    if (hasTinyBudget || chance(random, 10)) this.#cutFromClients(others);
+    else if (chance(random, 70)) this.#cutFromPeers(others);
   }
 
   stop(): void {
     for (const app of this.#apps) app.heal();
+  }
+
+  #cutFromClients(members: readonly SimMember[]): void {
+    const { random, trace } = this.#context;
+    const names = members.map(({ name }) => name);
+    trace.addFault(`clients can no longer reach ${namesOf(members)}`);
+    for (const app of this.#apps) {
+      app.cut(Number.POSITIVE_INFINITY, names);
+      if (chance(random, 85)) app.resetConnections();
+    }
+  }
+
+  /** Isolates members, with the calls and streams that they are serving, until all faults end. */
+  #cutFromPeers(members: readonly SimMember[]): void {
+    const { cluster, injector, trace } = this.#context;
+    trace.addFault(`only clients can still reach ${namesOf(members)}`);
+    injector.disturb(linksBetween(members, cluster.members), { isCut: true }, Number.POSITIVE_INFINITY);
   }
 }
