@@ -193,6 +193,7 @@ describe('packages', () => {
 test('end-to-end tests run the published package, unless they need a seam that it lacks', () => {
   const exceptions = {
     'test/e2e/client/exactly-once.test.ts': 'gives the lossy client a transport from the same bundle',
+    'test/soak/embedded-year.test.ts': 'runs handles on an accelerated clock',
     'test/support/cli/kvctl.ts': 'runs kvctl in process, because spawning it for each command is too slow',
     'test/support/clients/lossy-client.ts': 'wraps the default transport, which is not exported',
     'test/support/embedded/embedded-long-run.ts': 'runs a member on an accelerated clock',

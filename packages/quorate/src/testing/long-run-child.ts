@@ -7,13 +7,8 @@
  * - `open DIRECTORY` prints the startup time and the number of stored updates.
  */
 import { writeSync } from 'node:fs';
-import type { Backend } from '@quorate/backend';
-import { type Clock, nextTurn, type Timer } from '@quorate/base';
-import { nodeClock } from '@quorate/runtime';
-import { op, type Quorate } from '../index.ts';
-import { nodePlatform } from '../node-platform.ts';
-import { open, openOn } from '../open.ts';
-import type { Platform } from '../replicas/platform.ts';
+import { op, open, type Quorate } from '../index.ts';
+import { AcceleratedHost } from './accelerated-host.ts';
 
 const keys = Array.from({ length: 1_000 }, (_, i) => `counter/${i}`);
 const value = 'x'.repeat(100);
@@ -27,72 +22,17 @@ const minutesPerDay = 1_440;
 /** Measurements by name, as described in test/support/embedded/embedded-long-run.ts. */
 type Report = Readonly<Record<string, number>>;
 
-/** The system clock with support for jumps, as after the host was suspended. */
-class LeapClock implements Clock {
-  readonly #pending = new Set<{ readonly atMs: number; readonly fire: () => void }>();
-  #aheadMs = 0;
-
-  nowMs(): number {
-    return nodeClock.nowMs() + this.#aheadMs;
-  }
-
-  wallMs(): number {
-    return nodeClock.wallMs() + this.#aheadMs;
-  }
-
-  after(delayMs: number, fn: () => void): Timer {
-    const cancel = (): void => {
-      timer.cancel();
-      this.#pending.delete(pending);
-    };
-    const fire = (): void => {
-      cancel();
-      fn();
-    };
-    const pending = { atMs: this.nowMs() + delayMs, fire };
-    const timer = nodeClock.after(delayMs, fire);
-    this.#pending.add(pending);
-    return { cancel };
-  }
-
-  soon(fn: () => void): void {
-    nodeClock.soon(fn);
-  }
-
-  leap(ms: number): void {
-    this.#aheadMs += ms;
-    const nowMs = this.nowMs();
-    const due = [...this.#pending].filter(({ atMs }) => atMs <= nowMs).sort((a, b) => a.atMs - b.atMs);
-    for (const pending of due) if (this.#pending.has(pending)) pending.fire();
-  }
-}
-
 async function live(dataDir: string, updates: number, minutes: number): Promise<Report> {
-  const clock = new LeapClock();
-  let backend: Backend | undefined;
-  const adaptMember: Platform['adaptMember'] = ({ config, runtime }) => {
-    const { backends } = runtime;
-    const open: typeof backends.open = async (name, reading) => {
-      backend = await backends.open(name, reading);
-      return backend;
-    };
-    const exists = (name: string): Promise<boolean> => backends.exists(name);
-    const replace = (from: string, to: string): Promise<void> => backends.replace(from, to);
-    const remove = (name: string): Promise<void> => backends.remove(name);
-    return { config, runtime: { ...runtime, clock, backends: { open, exists, replace, remove } } };
-  };
-  const db = await openOn({ ...nodePlatform, adaptMember }, { dataDir });
+  const host = new AcceleratedHost();
+  const db = await host.open({ dataDir });
   const startMs = performance.now();
   let [done, rejected, fileBytes] = [0, 0, 0];
   for (let minute = leapMinutes; minute <= minutes; minute += leapMinutes) {
     const goal = Math.round((updates * minute) / minutes);
     rejected += await update(db, done, goal);
     done = goal;
-    // Wait for the disk first, so that the jump does not make it look stalled.
-    await backend!.commit().durable;
-    await nextTurn(clock);
-    clock.leap(leapMinutes * minuteMs);
-    fileBytes = Math.max(fileBytes, backend!.sizeBytes());
+    await host.leap(leapMinutes * minuteMs);
+    fileBytes = Math.max(fileBytes, host.fileBytes);
     if (minute % minutesPerDay === 0) print({ day: minute / minutesPerDay, ...report() });
   }
   await db.close();
