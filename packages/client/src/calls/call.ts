@@ -71,7 +71,7 @@ export class Call implements WaitLimits, AttemptListener {
 
   /** The kind of the current attempt. Valid after {@link takeId}. */
   get flightKind(): FlightKind {
-    if (this.method.parks === true) return 'lasting';
+    if (this.method.parks === true) return 'parked';
     if (this.mode === 'never') return 'final';
     return this.isRead || this.mode === 'always' || this.write?.hasId === true ? 'retriable' : 'final';
   }

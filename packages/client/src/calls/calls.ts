@@ -114,7 +114,7 @@ export class Calls implements Caller {
       open: options.transport ?? defaultTransport(options),
       clock: this.clock,
       backgroundClock: this.clock === systemClock ? backgroundClock : this.clock,
-      credentials: () => this.#identity.credentials,
+      credentials: () => this.#identity.credentials ?? anonymous,
       random: options.random ?? systemRandom,
       dialTimeoutMs: options.dialTimeoutMs ?? 2_000,
       onFailure: (endpoint, error) =>
@@ -168,7 +168,7 @@ export class Calls implements Caller {
     const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
     call.slot = slot;
     const stream = slot.channel!.bidiStream(method.path, this.#attempt(call, credentials));
-    return this.#streams.adopt(method, { slot, credentials, stream, flight: this.#track(call, 'lasting') });
+    return this.#streams.adopt(method, { slot, credentials, stream, flight: this.#track(call, 'stream') });
   }
 
   /**
@@ -211,7 +211,7 @@ export class Calls implements Caller {
     const call = this.#start(method, request, options);
     const { messages, first } = await this.#withRetries(call, streamExchange);
     // A download needs no leader once it has begun, but a stream such as Observe does.
-    const flight = method.parks === true ? this.#track(call, 'lasting') : undefined;
+    const flight = method.parks === true ? this.#track(call, 'parked') : undefined;
     if (flight !== undefined) flight.call = call.flight?.call;
     try {
       for (let next = first; next.done !== true; next = await messages.next()) yield method.response.decode(next.value);

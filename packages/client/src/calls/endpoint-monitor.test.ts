@@ -147,6 +147,40 @@ test.each([501.5, 1_500, 30_000])('nothing moves or reconnects during an electio
   expect(connections).toHaveLength(3);
 });
 
+test.each([
+  [12_000, 'fulfilled'],
+  [30_000, 'rejected'],
+])('a Lock RPC on a member whose reads stall for %i ms is %s', async (durationMs, status) => {
+  const { clock, client, faults } = await connected();
+  faults.set('a:1', 'oneWay');
+  clock.after(durationMs, () => faults.clear());
+  const lock = client.rpc.lock.lock({});
+  for (const _ of all) void client.kv.get('k');
+  expect((await clock.outcome(lock)).status).toBe(status);
+});
+
+test('calls stay balanced if every member is too busy for its probes', async () => {
+  const cluster = await connected();
+  const { clock, client, faults } = cluster;
+  for (const endpoint of all) faults.set(endpoint, 'silent');
+  for (const waitMs of [3_000, 10]) {
+    for (const _ of all) void client.kv.get('k');
+    await clock.run(waitMs);
+  }
+  expect(cluster.endpointsOf('Range')).toEqual([...all, ...all]);
+});
+
+test('the probes of an idle client send an expired token only once', async () => {
+  const cluster = await connected();
+  cluster.client.watch('k');
+  cluster.isTokenExpired = true;
+  await cluster.clock.run(60_000);
+  cluster.faults.set('a:1', 'leaderless');
+  await cluster.clock.run(60_000);
+  expect(cluster.endpointsOf('MemberList')).toEqual(all);
+  expect(cluster.endpointsOf('Watch')).toEqual(['a:1', 'b:1']);
+});
+
 test('fast calls cause no probes, and an idle client has no timer', async () => {
   const cluster = await connected();
   const { clock, client } = cluster;

@@ -8,6 +8,7 @@ import { isTimeout, kvCodeOf, RpcError } from '../common/errors.ts';
 import type { Attempt } from '../transport/channel.ts';
 import { lacksQuorum } from './call-retry.ts';
 import { Flight, type FlightKind } from './flights.ts';
+import type { Credentials } from './login.ts';
 import type { Slot } from './slot.ts';
 
 export interface MonitorOptions {
@@ -16,7 +17,7 @@ export interface MonitorOptions {
   readonly backgroundClock: Clock;
   readonly dialTimeoutMs: number;
   /** Returns the metadata of the current login. */
-  readonly credentials: () => Attempt['metadata'] | undefined;
+  readonly credentials: () => Credentials;
 }
 
 /** The monitor's interface to its pool. */
@@ -43,8 +44,11 @@ const urgentIntervalMs = 1_000;
 const routineIntervalMs = 3_000;
 /** A read costs the cluster a round of heartbeats, so only one in this many routine probes includes it. */
 const routineProbesPerRead = 5;
+/** An interrupted Lock loses its place in the queue, so it waits out this many checks of a member that may only be slow. */
+const parkedStalledChecksMax = 3;
 const probeTimeoutMinMs = 2_000;
 const probeTimeoutMaxMs = 10_000;
+const credentialCodes: readonly unknown[] = ['invalidAuthToken', 'authOldRevision', 'userEmpty'];
 const requireLeader = { hasleader: 'true' };
 
 export class EndpointMonitor {
@@ -112,7 +116,7 @@ export class EndpointMonitor {
       const { flights, hasFailedCall, isAvoided, checkedMs } = slot;
       if (flights.length > 0 || hasFailedCall) this.#schedule();
       const waiting = flights.filter(({ sentMs }) => nowMs - sentMs >= tickMs);
-      const isUrgent = hasFailedCall || waiting.some(({ kind }) => kind !== 'lasting');
+      const isUrgent = hasFailedCall || waiting.some(({ kind }) => kind === 'retriable' || kind === 'final');
       if (nowMs - checkedMs < (isUrgent ? urgentIntervalMs : routineIntervalMs)) continue;
       if (isUrgent || isAvoided) void this.#check(slot, (one) => this.#probeRead(one));
       else if (waiting.length > 0) {
@@ -130,6 +134,7 @@ export class EndpointMonitor {
     // The second probe rules out that an election has ended in between.
     if (isFault(health)) health = (await this.#hasAlternative(slot)) ? await probe(slot) : 'unknown';
     slot.checkedMs = beganMs;
+    slot.stalledChecks = health === 'stalled' ? slot.stalledChecks + 1 : 0;
     // A new connection says nothing about its member.
     if (health !== 'connecting')
       slot.isAvoided = health === 'leaderless' || health === 'stalled' || health === 'silent';
@@ -149,10 +154,13 @@ export class EndpointMonitor {
   /** Like {@link probeLeader}, but also tests that the member reaches its leader. */
   async #probeRead(slot: Slot): Promise<Health> {
     const health = await this.probeLeader(slot);
-    if (health !== 'serving' || this.#isClosed) return health;
+    const credentials = this.#options.credentials();
+    if (health !== 'serving' || this.#isClosed || credentials === slot.rejectedCredentials) return health;
     const { path } = services.cluster.methods.memberList;
     const request = MemberListRequest.encode({ linearizable: true });
-    const failure = await this.#send(slot, path, request, this.#options.credentials() ?? {});
+    const failure = await this.#send(slot, path, request, credentials);
+    // An idle client does not renew its token, and etcd logs a warning for each use of an expired one.
+    if (credentialCodes.includes(kvCodeOf(failure))) slot.rejectedCredentials = credentials;
     return isTimeout(failure) || lacksQuorum(failure) ? 'stalled' : 'serving';
   }
 
@@ -177,10 +185,14 @@ function isFault(health: Health): health is Fault {
 }
 
 /** Interrupts attempts as if their connection had been lost. */
-function evacuate({ flights, endpoint }: Slot, fault: Fault): void {
+function evacuate({ flights, endpoint, stalledChecks }: Slot, fault: Fault): void {
   const failure = { status: Status.UNAVAILABLE, details: faults[fault], endpoint: endpoint.text, sent: true };
-  const affected = flights.filter(
-    ({ kind }) => kind === 'retriable' || (kind === 'lasting' && fault !== 'unreachable'),
-  );
+  const isAffected: Record<FlightKind, boolean> = {
+    retriable: true,
+    final: false,
+    stream: fault !== 'unreachable',
+    parked: fault === 'leaderless' || stalledChecks > parkedStalledChecksMax,
+  };
+  const affected = flights.filter(({ kind }) => isAffected[kind]);
   for (const flight of affected.sort((a, b) => a.sentMs - b.sentMs)) flight.interrupt(new RpcError(failure));
 }

@@ -139,6 +139,7 @@ export class EndpointPool implements MonitoredPool {
       slot.pendingSinceMs ??= now;
       return slot;
     }
+    if (avoided !== undefined) this.#cursor = (slots.indexOf(avoided) + 1) % slots.length;
     return avoided;
   }
 

@@ -2,10 +2,10 @@
 import type { Interruptible } from '../transport/channel.ts';
 
 /**
- * A `lasting` attempt is a stream, or a parked call such as Lock. The others normally end soon. A `final`
- * one cannot be retried, so it is never interrupted.
+ * A `stream` resumes after an interruption, whereas a `parked` call such as Lock fails. The other attempts
+ * normally end soon. A `final` one cannot be retried, so it is never interrupted.
  */
-export type FlightKind = 'retriable' | 'final' | 'lasting';
+export type FlightKind = 'retriable' | 'final' | 'stream' | 'parked';
 
 /** An attempt in flight. It uses `private` instead of `#` fields, which cost more per object. */
 export class Flight implements Interruptible {

@@ -2,6 +2,7 @@
 import type { Channel } from '../transport/channel.ts';
 import type { Endpoint } from '../transport/endpoint.ts';
 import type { Flight } from './flights.ts';
+import type { Credentials } from './login.ts';
 import type { WriteSession } from './write-session.ts';
 
 /** An endpoint with its connection and health. */
@@ -35,6 +36,10 @@ export interface Slot {
   checkedMs: number;
   /** Number of probes that only its streams and parked calls have caused. */
   routineProbes: number;
+  /** Number of consecutive checks that found the member stalled. */
+  stalledChecks: number;
+  /** The credentials that the member last rejected in a probe. */
+  rejectedCredentials: Credentials | undefined;
 }
 
 export function newSlot(endpoint: Endpoint): Slot {
@@ -56,5 +61,7 @@ export function newSlot(endpoint: Endpoint): Slot {
     hasFailedCall: false,
     checkedMs: Number.NEGATIVE_INFINITY,
     routineProbes: 0,
+    stalledChecks: 0,
+    rejectedCredentials: undefined,
   };
 }

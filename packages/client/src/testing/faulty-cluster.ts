@@ -36,6 +36,7 @@ export class FaultyCluster {
   /** The requests that reached a member, in order. */
   readonly requests: { readonly endpoint: string; readonly method: string; readonly bytes: Buffer }[] = [];
   hasSessions = true;
+  isTokenExpired = false;
 
   constructor(endpoints: readonly string[]) {
     const { clock } = this;
@@ -105,6 +106,8 @@ export class FaultyConnection implements ChannelConnection {
       if (path === openSessionMethod.path && !hasSessions) end({ code: Status.UNIMPLEMENTED, message: 'unknown' });
       else if (fault === 'leaderless' && metadata?.['hasleader'] === 'true')
         end({ code: Status.UNAVAILABLE, message: kvErrors.noLeader.message });
+      else if (this.#cluster.isTokenExpired && needsLeader(method, bytes))
+        end({ code: Status.UNAUTHENTICATED, message: kvErrors.invalidAuthToken.message });
       else if (fault === 'silent' || (fault !== undefined && needsLeader(method, bytes)))
         clock.after(pollMs, () => serve(bytes));
       else {
