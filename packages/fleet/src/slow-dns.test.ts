@@ -5,7 +5,8 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import { silentLogger, silentMeter, sleep } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import type { Channel } from '@quorate/client/internal';
-import { PeerSeatRequest, Status } from '@quorate/proto';
+import { PeerSearch } from '@quorate/formation';
+import { BootstrapPeer, PeerSeatRequest, Status } from '@quorate/proto';
 import { HostNames } from '@quorate/rpc';
 import { GrpcPeerTransport } from '@quorate/server';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -37,7 +38,8 @@ async function behindSlowDns(server: Server) {
   const channel = peerChannels(parts)({ id: 1n, url });
   const voters = new VoterChannel(() => channel, { below: () => 0 } as never);
   voters.update(7n, [{ id: 1n, url }]);
-  return { clock, url, channel, voters, peers: new GrpcPeerTransport(parts).discovery };
+  const transport = new GrpcPeerTransport(parts);
+  return { clock, url, channel, voters, transport, peers: transport.discovery };
 }
 
 function respondingServer(): Server {
@@ -82,4 +84,20 @@ test('the deadline of a call includes the lookup, which continues for the next c
   expect(await first).toMatchObject({ status: Status.DEADLINE_EXCEEDED, sent: false });
   await clock.run(lookupMs - attempt.timeoutMs);
   await expect(connectAndCall(channel)).rejects.toThrow('reached');
+});
+
+test('a poll that only delays a startup includes the lookup in its timeout', async () => {
+  const { clock, peers, url } = await behindSlowDns(createServer());
+  const search = new PeerSearch({ own: BootstrapPeer.create(), peers, findPeers: undefined, includesLookup: true });
+  const startMs = clock.nowMs();
+  const elapsedMs = search.look([{ peerUrls: [url] }]).then(() => clock.nowMs() - startMs);
+  await clock.run(2 * lookupMs);
+  expect(await elapsedMs).toBe(1_000);
+});
+
+test('stopping a member cancels the lookups of its polls, which would keep the process alive', async () => {
+  const { transport, peers, url } = await behindSlowDns(createServer());
+  const outcome = peers.probe(url, [], 1_000).catch(String);
+  await transport.stop();
+  expect(await outcome).toContain('closed');
 });

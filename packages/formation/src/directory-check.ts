@@ -176,7 +176,14 @@ async function findNeighbors(own: Lineage, config: MemberConfig, runtime: Runtim
   const limitMs = mayShortenPoll(own, config) ? pollShareMax * startTimeoutMs : Number.POSITIVE_INFINITY;
   const timeoutMs = Math.min(searchTimeoutMs, limitMs);
   const attempts = isSoleVoter(own) ? Math.min(attemptsMax, Math.floor(limitMs / searchTimeoutMs)) : 1;
-  const search = new PeerSearch({ own: BootstrapPeer.create(), peers: peers.discovery, findPeers, timeoutMs, copyOf });
+  const search = new PeerSearch({
+    own: BootstrapPeer.create(),
+    peers: peers.discovery,
+    findPeers,
+    timeoutMs,
+    includesLookup: true,
+    copyOf,
+  });
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
   // A standalone member's listed URL is only a placeholder.
   const listed = isStandalone(own) || copyOf !== undefined ? [] : own.members.filter(({ id }) => id === own.memberId);

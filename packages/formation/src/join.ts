@@ -124,8 +124,13 @@ export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: R
   // Announcing before polling ensures that of two conflicting startups, one sees the other.
   discovery?.announce(StartingMember.create(own));
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
-  const search = discovery && new PeerSearch({ own: BootstrapPeer.create(), peers: discovery, findPeers: undefined });
-  if (search === undefined) return;
+  if (discovery === undefined) return;
+  const search = new PeerSearch({
+    own: BootstrapPeer.create(),
+    peers: discovery,
+    findPeers: undefined,
+    includesLookup: true,
+  });
   const { running, starting } = await lookAfterPredecessor(() => search.look(others), config, runtime, own);
   // Two members that bootstrap with different lists conflict only if both get a quorum.
   const conflicting = starting.find(({ clusterId, members }) => clusterId !== own.clusterId && members.length > 0);

@@ -48,6 +48,8 @@ export interface PeerSearchOptions {
   readonly findPeers: Runtime['findPeers'];
   /** Default: {@link searchTimeoutMs}. */
   readonly timeoutMs?: number;
+  /** Whether the timeout includes an address's DNS lookup. Set for a startup that continues without a response. */
+  readonly includesLookup?: boolean;
   /** A member that is also polled wherever the running members list it, to find out whether it runs twice. */
   readonly copyOf?: MemberId | undefined;
 }
@@ -116,10 +118,10 @@ export class PeerSearch {
 
   /** Returns the responses by URL, and adds the reason for each missing one to `failures`. */
   async #probeAll(urls: readonly string[], failures: Map<string, string>): Promise<Map<string, DiscoveryResponse>> {
-    const { peers, own, timeoutMs = searchTimeoutMs } = this.#options;
+    const { peers, own, timeoutMs = searchTimeoutMs, includesLookup } = this.#options;
     const responses = await Promise.all(
       urls.map((url) =>
-        peers.probe(url, own.peerUrls, timeoutMs).then(
+        peers.probe(url, own.peerUrls, timeoutMs, includesLookup).then(
           (response) => [[url, response] as const],
           (error: unknown) => {
             failures.set(url, messageOf(error));

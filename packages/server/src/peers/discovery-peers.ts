@@ -1,5 +1,6 @@
 /** Sends the discovery requests of a member without data, each on its own connection. */
 import { Hello, PeerJoinRequest, PeerJoinResponse, services } from '@quorate/proto';
+import type { RpcConnection } from '@quorate/rpc';
 import { probe } from './fetch-info.ts';
 import type { PeerServer } from './peer-server.ts';
 import type { DiscoveryPeers } from './peer-transport.ts';
@@ -9,13 +10,15 @@ interface DiscoveryPeersOptions extends PeerDependencies {
   /** The etcd and kvd versions reported to peers. */
   readonly version: string;
   readonly program: string;
+  readonly polls: Set<RpcConnection>;
 }
 
 export function discoveryPeers(server: PeerServer, options: DiscoveryPeersOptions): DiscoveryPeers {
   return {
     listen: (party) => server.form(party),
     announce: (member) => server.announce(member),
-    probe: (url, own, timeoutMs) => probe(url, { ...options, formingUrls: own, timeoutMs }),
+    probe: (url, own, timeoutMs, includesLookup) =>
+      probe(url, { ...options, formingUrls: own, timeoutMs, includesLookup }),
     join: async (url, { clusterId, memberId }, { incarnation, ...query }, timeoutMs) => {
       const connection = connectPeer(url, options, memberId);
       const { version, program } = options;

@@ -1,11 +1,16 @@
 /** Fetches cluster information from a peer, for a member that has no identity yet. */
 import { firstVersion } from '@quorate/apply';
 import { Hello, InfoRequest, InfoResponse, services } from '@quorate/proto';
+import type { RpcConnection } from '@quorate/rpc';
 import type { DiscoveryResponse, RemoteInfo } from './peer-transport.ts';
 import { connectPeer, type PeerDependencies } from './peer-wire.ts';
 
 interface FetchOptions extends PeerDependencies {
   readonly timeoutMs: number;
+  /** Whether the timeout includes the DNS lookup. */
+  readonly includesLookup?: boolean | undefined;
+  /** Holds the connection during the request, so that the transport can close it when it stops. */
+  readonly polls?: Set<RpcConnection>;
   /** The requester's kvd version. */
   readonly program: string;
   /** The requester's peer URLs, if it has no data yet. */
@@ -24,8 +29,9 @@ export async function fetchInfo(url: string, options: FetchOptions): Promise<Rem
 /** Like {@link fetchInfo}, but also accepts a response from a member that is not running yet. */
 export async function probe(url: string, options: FetchOptions): Promise<DiscoveryResponse> {
   const connection = connectPeer(url, options);
+  options.polls?.add(connection);
   try {
-    await connection.pendingLookup;
+    if (options.includesLookup !== true) await connection.pendingLookup;
     const { path } = services.peer.methods.info;
     const { program, formingUrls = [], timeoutMs } = options;
     const request = InfoRequest.create({ hello: Hello.create({ program }), formingUrls: [...formingUrls] });
@@ -53,6 +59,7 @@ export async function probe(url: string, options: FetchOptions): Promise<Discove
       },
     };
   } finally {
+    options.polls?.delete(connection);
     connection.close();
   }
 }

@@ -18,7 +18,7 @@ import {
   type PeerLeaseResponse,
   type PeerPromoteResponse,
 } from '@quorate/proto';
-import type { ByteBudget, ServiceMethod } from '@quorate/rpc';
+import type { ByteBudget, RpcConnection, ServiceMethod } from '@quorate/rpc';
 import { clientCertificateProblem, serverCertificateProblem, TlsDialer, type TlsSettings } from '@quorate/rpc/tls';
 import { discoveryPeers } from './discovery-peers.ts';
 import { fetchInfo } from './fetch-info.ts';
@@ -90,6 +90,8 @@ export class GrpcPeerTransport implements PeerTransport {
   readonly #tls: TlsDialer | undefined;
   readonly #secrets: PeerSecrets | undefined;
   readonly #links = new Map<MemberId, PeerLink>();
+  /** The connections of polls in progress, whose DNS lookups would keep the process alive. */
+  readonly #polls = new Set<RpcConnection>();
   readonly #roundTrips: RoundTrips;
   /** Outage state per peer, which outlives individual links. */
   readonly #outages = new Map<MemberId, PeerOutage>();
@@ -154,11 +156,11 @@ export class GrpcPeerTransport implements PeerTransport {
 
   get discovery(): DiscoveryPeers {
     const { version } = this.#options;
-    return discoveryPeers(this.#server, { ...this.#parts, version, program: this.#program });
+    return discoveryPeers(this.#server, { ...this.#parts, version, program: this.#program, polls: this.#polls });
   }
 
   fetchInfo(url: string, timeoutMs: number): Promise<RemoteInfo> {
-    return fetchInfo(url, { ...this.#parts, timeoutMs, program: this.#program });
+    return fetchInfo(url, { ...this.#parts, timeoutMs, program: this.#program, polls: this.#polls });
   }
 
   fetchState(url: string, { own, peer }: { own: PeerIdentity; peer: MemberId }): Promise<SnapshotStream> {
@@ -248,6 +250,7 @@ export class GrpcPeerTransport implements PeerTransport {
     this.#roundTrips.stop();
     for (const link of this.#links.values()) link.stop();
     this.#links.clear();
+    for (const poll of this.#polls) if (poll.pendingLookup !== undefined) poll.close();
     await this.#server.stop();
   }
 

@@ -160,8 +160,11 @@ export interface DiscoveryPeers {
   listen(party: DiscoveryHandler): void;
   /** Responds to polls with `member` until the transport starts, or until {@link listen}. */
   announce(member: StartingMember): void;
-  /** Polls the member at `url` and announces the requester's URLs, `own`. Rejects on timeout. */
-  probe(url: string, own: readonly string[], timeoutMs: number): Promise<DiscoveryResponse>;
+  /**
+   * Polls the member at `url` and announces the requester's URLs, `own`. Rejects after the timeout, which
+   * starts after the DNS lookup unless `includesLookup` is set.
+   */
+  probe(url: string, own: readonly string[], timeoutMs: number, includesLookup?: boolean): Promise<DiscoveryResponse>;
   /** Requests a member ID from the member `to`. Rejects on timeout. */
   join(
     url: string,
