@@ -325,7 +325,7 @@ export class BufferedBackend implements Backend {
     // A file system that cannot report its free space must not fail backups.
     const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
     for (const view of views) {
-      // A view of a replaced file holds all of it, but may use the space down to where the copy would have stopped.
+      // A view of a replaced file holds all of it, but may use the space down to where a manual copy would stop.
       const heldBytes = view.engine === engine ? engine.sizeBytes() - engine.sizeInUseBytes() : copyReserveBytesMin;
       if (!this.#views.has(view) || !endangersDisk(heldBytes, freeBytes)) continue;
       if (canGiveWay) this.#defragmenter.giveWay('a backup, snapshot or hash check needs the remaining disk space');

@@ -217,14 +217,31 @@ describe('a background defragmentation', () => {
     expect(outcomes).toMatchObject([{ reason: expect.any(DefragmentError) }, { value: { rows: 500 } }]);
   });
 
+  test.each([
+    { when: 'at its start', beforeMiB: 70, duringMiB: 1024 },
+    { when: 'during the copy', beforeMiB: 1024, duringMiB: 34 },
+  ])('leaves more disk space for writes than a foreground one, $when', async ({ beforeMiB, duringMiB }) => {
+    const directory = await newDirectory();
+    const freeBytes = async (): Promise<number> =>
+      (existsSync(join(directory, 'db.defrag')) ? duringMiB : beforeMiB) * 1024 ** 2;
+    const backend = await quietFactory(directory, { freeBytes }).open('db');
+    backend.put(buckets.key, 'large', Buffer.alloc(4 * 1024 ** 2));
+    await backend.commit().done;
+    await expect(backend.defragment(new HurriedClock(), 'background')).rejects.toThrow('not enough disk space');
+    expect((await backend.defragment(new HurriedClock()))?.sizeBytes).toBeGreaterThan(4 * 1024 ** 2);
+    await backend.close();
+  });
+
   test('gives its disk space to a view that would be canceled', async () => {
     const directory = await newDirectory();
     const hasCopy = (): boolean => existsSync(join(directory, 'db.defrag'));
-    const freeBytes = async (): Promise<number> => (hasCopy() ? copyReserveBytesMin : gibibyte);
+    const freeBytes = async (): Promise<number> => (hasCopy() ? 1.25 * copyReserveBytesMin : gibibyte);
     const backend = await quietFactory(directory, { freeBytes }).open('db');
     await fragment(backend);
-    backend.put(buckets.key, 'large', Buffer.alloc(copyReserveBytesMin));
+    backend.put(buckets.key, 'large', Buffer.alloc(1.25 * copyReserveBytesMin));
     const view = await backend.openView();
+    backend.put(buckets.key, 'large', Buffer.alloc(4_000_000));
+    await backend.commit().done;
     const clock = new ManualClock();
     let outcome: unknown;
     backend.defragment(clock, 'background').catch((error: unknown) => (outcome = error));

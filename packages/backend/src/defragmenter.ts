@@ -24,6 +24,11 @@ import type { ChangeSet } from './write-buffer.ts';
  * the WAL runs out of space.
  */
 export const copyReserveBytesMin: number = 32 * 1024 * 1024;
+/**
+ * A background copy leaves an additional margin for a burst of writes, which can arrive between two
+ * checks: the largest commit and its WAL entries, or the size of the store if that is smaller.
+ */
+const marginBytesMax = 256 * 1024 * 1024;
 
 /** The copy could not be completed. The store is unchanged. */
 export class DefragmentError extends Error {
@@ -37,8 +42,8 @@ export class DefragmentError extends Error {
 export interface Copies {
   /** Creates an empty copy. Throws StorageError if there is not enough free space for `bytes`. */
   create(bytes: number): Promise<Engine>;
-  /** Called before each batch. Throws StorageError if the disk is almost full. */
-  checkFreeSpace?(): Promise<void>;
+  /** Called before each batch. Throws StorageError if the disk is within `marginBytes` of its reserve. */
+  checkFreeSpace?(marginBytes: number): Promise<void>;
   /**
    * Durably renames `copy` over the store, which stays open. Resolves with a function that frees
    * the old file's space, to be called once the old store is closed.
@@ -80,7 +85,7 @@ export class Defragmenter implements RunningCopy {
     const finished = (): void => {
       this.#running = undefined;
     };
-    this.#running ??= { done: this.#run(clock).finally(finished), priority };
+    this.#running ??= { done: this.#run(clock, priority).finally(finished), priority };
     return this.#running.done;
   }
 
@@ -116,16 +121,17 @@ export class Defragmenter implements RunningCopy {
     await this.#running?.done.catch(() => {});
   }
 
-  async #run(clock: Clock): Promise<Defragmentation | undefined> {
+  async #run(clock: Clock, priority: DefragmentPriority): Promise<Defragmentation | undefined> {
     const { copies, crash, engine } = this.#host;
     if (this.#cancelled) return undefined;
     const source = engine();
     const sizeBytesBefore = source.sizeBytes();
-    const copy = await copies.create(source.sizeInUseBytes()).catch(throwCopyError);
+    const marginBytes = priority === 'background' ? Math.min(source.sizeInUseBytes(), marginBytesMax) : 0;
+    const copy = await copies.create(source.sizeInUseBytes() + marginBytes).catch(throwCopyError);
     let isComplete = false;
     try {
       crash.hit('defragBeforeCopy');
-      isComplete = await this.#copyTo(copy, source, clock).catch(throwCopyError);
+      isComplete = await this.#copyTo(copy, source, clock, marginBytes).catch(throwCopyError);
       if (isComplete) await this.#install(copy);
     } finally {
       this.#copying = undefined;
@@ -138,9 +144,10 @@ export class Defragmenter implements RunningCopy {
   }
 
   /** Copies the store. Resolves with true once `copy` equals `source` and commits are paused. */
-  async #copyTo(copy: Engine, source: Engine, clock: Clock): Promise<boolean> {
+  async #copyTo(copy: Engine, source: Engine, clock: Clock, marginBytes: number): Promise<boolean> {
     const { crash, holdCommits, copies } = this.#host;
-    const copying = new StoreCopy({ source, copy, clock, checkFreeSpace: copies.checkFreeSpace?.bind(copies) });
+    const checkFreeSpace = copies.checkFreeSpace?.bind(copies, marginBytes);
+    const copying = new StoreCopy({ source, copy, clock, checkFreeSpace });
     this.#copying = copying;
     if (this.#cancelled || !(await copying.follow())) return false;
     crash.hit('defragAfterCopy');

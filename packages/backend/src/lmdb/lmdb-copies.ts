@@ -53,8 +53,8 @@ export class LmdbCopies implements Copies {
     return engine;
   }
 
-  checkFreeSpace(): Promise<void> {
-    return this.#options.directory.use(() => this.#assertFreeSpace(copyReserveBytesMin));
+  checkFreeSpace(marginBytes: number): Promise<void> {
+    return this.#options.directory.use(() => this.#assertFreeSpace(copyReserveBytesMin + marginBytes));
   }
 
   async #assertFreeSpace(neededBytes: number): Promise<void> {
