@@ -12,9 +12,9 @@ const mebibyte = 1024 ** 2;
 
 test.each([
   { unused: 600, free: 400, endangers: false },
-  { unused: 170, free: 147, endangers: false },
-  { unused: 50_000, free: 128, endangers: false },
-  { unused: 200, free: 127, endangers: true },
+  { unused: 350, free: 148, endangers: true },
+  { unused: 50_000, free: 256, endangers: false },
+  { unused: 300, free: 255, endangers: true },
   { unused: 10, free: 9, endangers: true },
   { unused: 1, free: 9, endangers: false },
 ])('compares the unused MiB of the file with the free MiB of the disk: %o', ({ unused, free, endangers }) => {
@@ -66,7 +66,7 @@ test('keeps a view above the reserve, even after a canceled one', async () => {
   const backend = await backendOnDisk(() => freeBytes);
   const canceled = await viewUnderWrites(backend, 10);
   expect(() => canceled.range(buckets.key, { from: '' })).toThrow(ViewCanceledError);
-  freeBytes = 128 * mebibyte;
+  freeBytes = 256 * mebibyte;
   const sizeBytes = backend.sizeBytes();
   const view = await viewUnderWrites(backend, 20);
   expect(backend.sizeBytes()).toBeGreaterThan(sizeBytes);

@@ -25,8 +25,8 @@ export class TooManyViewsError extends Error {
   }
 }
 
-/** No view is canceled while this much space is free. It leaves enough for the WAL and the commits in progress. */
-const reserveBytes = 128 * 1024 ** 2;
+/** No view is canceled while this much space is free. It holds the largest commit and its WAL entries. */
+const reserveBytes = 256 * 1024 ** 2;
 
 /** The view was closed to keep the disk from filling up. The store is intact, and the caller can retry. */
 export class ViewCanceledError extends Error {
