@@ -36,6 +36,7 @@ const publicValues = {
   'new Values(client, jsonCodec)': 'client.json',
   'new Values(client, bytesCodec)': 'client.bytes',
 };
+const publicOpen = { 'openOn(await sourcePlatform(directory), all)': 'open(all)' };
 const memberStartup = {
   "vi.spyOn(Member, 'start')": "vi.spyOn((await import('@quorate/formation')).Startup.prototype, 'recover')",
 };
@@ -54,25 +55,35 @@ const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease'
 /** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
 export const releases: readonly Release[] = [
   {
-    version: '0.12.0',
-    commit: 'bb35fb4c',
+    version: '0.13.0',
+    commit: '650738c3',
     files: [
-      ...testsIn('packages/client/src', 'locks/with-lock values/values'),
-      ...testsIn('packages/quorate/src', 'blocked-lock contract/calls embedded-order quorate'),
-      ...testsIn('packages/recipes/src', 'cache fastify-session keyv pubsub queue queue/controls rate-limiter'),
-      ...testsIn('packages/recipes/src', 'scheduler socket.io'),
-      ...testsIn('test/e2e', 'client/client-docs recipes/integrations recipes/pubsub recipes/scheduler'),
+      ...testsIn('packages/client/src', 'locks/with-lock values/atomically values/value-updates values/values'),
+      ...testsIn('packages/quorate/src', 'blocked-lock contract/calls contract/write-order embedded-order quorate'),
+      ...testsIn('packages/recipes/src', 'cache fastify-session keyv pubsub queue queue/controls queue/history'),
+      ...testsIn('packages/recipes/src', 'rate-limiter scheduler'),
+      ...testsIn('test/e2e', 'client/client-docs recipes/integrations recipes/scheduler'),
     ],
     omitted: [
       'a logger without `with`, such as console, gets each message with all its fields',
+      "NestJS's logger gets one message per event",
+      'another logger without `info` gets the fields separately',
       'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: {
-      ...publicValues,
-      ...oneClockReading,
-      ...spaceAdvice,
-      'openOn(await sourcePlatform(directory), all)': 'open(all)',
-    },
+    renamed: { ...publicValues, ...publicOpen },
+    exceptions: [],
+    passed: 1_252,
+  },
+  {
+    version: '0.12.0',
+    commit: 'bb35fb4c',
+    files: [
+      ...testsIn('packages/quorate/src', 'embedded-order'),
+      ...testsIn('packages/recipes/src', 'pubsub socket.io'),
+      ...testsIn('test/e2e', 'client/client-docs recipes/pubsub'),
+    ],
+    omitted: [],
+    renamed: publicOpen,
     exceptions: [
       {
         test: 'subscribe waits for a slow handler, reports falling behind a compaction, and continues',
@@ -81,7 +92,7 @@ export const releases: readonly Release[] = [
         reason: 'a slow subscriber discarded messages that it had already received',
       },
     ],
-    passed: 1_103,
+    passed: 75,
   },
   {
     version: '0.11.0',

@@ -163,6 +163,7 @@ test.for([
   ['0.10.0', 'af4bd500'],
   ['0.11.0', 'ab931549'],
   ['0.12.0', 'bb35fb4c'],
+  ['0.13.0', '650738c3'],
 ] as const)(
   'a fleet of %s is upgraded one replica at a time under writes, and then hands a seat over',
   async ([, commit], { skip }) => {

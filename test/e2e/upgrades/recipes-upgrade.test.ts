@@ -24,6 +24,7 @@ const releases = Object.entries({
   '0.10.0': 'af4bd500',
   '0.11.0': 'ab931549',
   '0.12.0': 'bb35fb4c',
+  '0.13.0': '650738c3',
 });
 const noJobs = { ready: 0, delayed: 0, active: 0, dead: 0 };
 
