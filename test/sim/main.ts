@@ -10,10 +10,9 @@ import { bundle } from './bundle.ts';
 import { changedLines } from './changed-lines.ts';
 import { probePlugin } from './code-coverage.ts';
 import { changedPoints, coverageTable, packagePoints, type SourcePoint, unreachedLines } from './coverage-reports.ts';
-import { startCrashReporter } from './crash-reporter.ts';
-import { startHangWatchdog } from './hang-watchdog.ts';
 import { takeHits } from './hits.ts';
 import { Reach } from './reach.ts';
+import { startSeedMonitor } from './seed-monitor.ts';
 import { SeedRunner, type SimModule } from './seed-runner.ts';
 
 const { kindsFor, seedKinds, workloadTypes } = built;
@@ -78,7 +77,7 @@ const totals = new Map([
 ]);
 // Faults cause thousands of errors, and only the replay of one seed prints a stack.
 if (single === undefined) Error.stackTraceLimit = 0;
-const monitors = [startHangWatchdog(hangSeconds), startCrashReporter()];
+const announce = startSeedMonitor(hangSeconds);
 console.log(`first seed: ${first}`);
 for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infinity); seed++) {
   const next = runner.shares.next(changed && reach.exploringWeightsFor(changed, runner.targets));
@@ -165,10 +164,6 @@ async function loadWithProbes(points: readonly SourcePoint[]): Promise<SimModule
   const plugin = probePlugin(root, [...new Set(points.map(({ file }) => file))]);
   const { directory } = await bundle(root, ['packages/sim/src/index.ts'], plugin);
   return import(pathToFileURL(join(directory, 'index.mjs')).href);
-}
-
-function announce(seed: string | undefined): void {
-  for (const monitor of monitors) monitor(seed);
 }
 
 function printCoverage(points: readonly SourcePoint[]): void {
