@@ -14,6 +14,7 @@ import { recoveryCommands } from '../../support/storage/recovery-commands.ts';
 type Layout = 'a symbolic link' | 'a mount point';
 
 const canMount = spawnSync('unshare', ['--mount', 'true']).status === 0;
+const needsCoreutils = needs('GNU coreutils', spawnSync('stat', ['-c', '%u', '.']).status === 0);
 /** Root repairs the directory of a service user. */
 const ownerId = process.getuid!() || 12_345;
 const failure = { code: expect.toSatisfy((code) => code > 0), stderr: expect.stringMatching(/\w/) };
@@ -47,7 +48,7 @@ async function prepare(layout: Layout) {
   return { home, real, run, files };
 }
 
-test('Restore a backup keeps the path and the owner of a separate WAL directory', async () => {
+test('Restore a backup keeps the path and the owner of a separate WAL directory', needsCoreutils, async () => {
   const { home, run } = await prepare('a symbolic link');
   const script = recoveryCommands('Restore a backup', 'data').script.replace('--mark-compacted', '$& --wal-dir wal');
   await run('mv data/wal .');
@@ -58,7 +59,7 @@ test('Restore a backup keeps the path and the owner of a separate WAL directory'
 });
 
 for (const layout of ['a symbolic link', 'a mount point'] as const) {
-  describe(`on ${layout}`, needs('unshare as root', canMount || layout === 'a symbolic link'), () => {
+  describe(`on ${layout}`, layout === 'a symbolic link' ? needsCoreutils : needs('unshare as root', canMount), () => {
     test.for([
       ['Replay the WAL', 'touch data/db.damaged', 'rm data/db.damaged', 'latest', 'db.damaged'],
       ['Restore the store', 'mv data/db . && head -c 100 db >data/db', 'cat db >data/db', 'latest', 'old/db'],
