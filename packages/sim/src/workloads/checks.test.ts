@@ -42,6 +42,9 @@ const saboteurs = {
     const { header } = await send(request);
     return send({ ...request, revision: Math.max(1, (header as { revision: number }).revision - 15) });
   }),
+  'hidden predecessors': breakCalls([kv.range.path], (send, request) =>
+    send({ ...request, minCreateRevision: (request as { maxCreateRevision?: number }).maxCreateRevision ?? 0 }),
+  ),
   'duplicate writes': breakCalls(writes, (send, request) => send(request).then(() => send(request))),
   'lost writes': breakCalls(writes, async (send, request) => {
     const reads = (ops: TxnRequest['success'] = []) => ops.map(() => op.get('none'));
@@ -137,7 +140,8 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['client-locks', 'early expiry', 'was not told', 'is not its owner', 'lost queue/a'],
   ['client-locks', 'no events', 'to finish withLock', 'the lease'],
   ['client-locks', 'no retries', 'gave up, but left'],
-  ['client-elections', 'stale reads', 'ahead of', 'an earlier leader', ' observed '],
+  ['client-elections', 'stale reads', 'an earlier leader', ' observed '],
+  ['client-elections', 'hidden predecessors', 'ahead of'],
   ['client-elections', 'lost deletes', 'is still in its queue'],
   ['lock-services', 'deleted lock keys', 'two holders', 'with a live lease'],
   ['lock-services', 'lost deletes', 'withdrawing queue/'],
