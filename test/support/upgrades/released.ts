@@ -79,7 +79,8 @@ function buildCheckout(commit: string, directory: string): boolean {
     if (!checkOut(commit, checkout)) return false;
     // The build links its own packages here. Libraries resolve to those of the current checkout.
     mkdirSync(join(checkout, 'node_modules', '@quorate'), { recursive: true });
-    symlinkSync(join(root, 'node_modules', 'typescript'), join(checkout, 'node_modules', 'typescript'), 'junction');
+    for (const name of ['lmdb', 'typescript'])
+      symlinkSync(join(root, 'node_modules', name), join(checkout, 'node_modules', name), 'junction');
     // Only the bundles are needed, not the compiler's output, so it gets a single small project.
     const config = JSON.parse(readFileSync(join(checkout, 'tsconfig.json'), 'utf8'));
     config.references = [{ path: 'packages/base' }];
