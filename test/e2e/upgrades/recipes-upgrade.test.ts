@@ -268,7 +268,8 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
           const progress = queues.new.watchProgress(id).next();
           expect([await queues.new.cancel(id), (await progress).done]).toEqual([true, true]);
           const { succeeded: isOwner } = await db.kv.txn({ compare: [job.isOwner()] });
-          await context.expect.poll(() => [isOwner, job.signal.aborted], soon).toEqual([false, version === '0.12.0']);
+          const isAborted = !['0.9.0', '0.10.0', '0.11.0'].includes(version);
+          await context.expect.poll(() => [isOwner, job.signal.aborted], soon).toEqual([false, isAborted]);
           await queues.new.add(2);
           finished.resolve();
           await context.expect.poll(() => queues.old.counts(), soon).toEqual(noJobs);
