@@ -26,6 +26,7 @@ const releases = Object.entries({
   '0.12.0': 'bb35fb4c',
   '0.13.0': '650738c3',
 });
+const isSince = (version: string, first: string): boolean => version.localeCompare(first, 'en', { numeric: true }) >= 0;
 const noJobs = { ready: 0, delayed: 0, active: 0, dead: 0 };
 
 for (const [version, commit] of releases) {
@@ -238,8 +239,10 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
           );
           for (const { lease } of lostWorkers) await db.lease.revoke(lease);
           await Promise.all(both.map((queue, i) => queue.addAll(range(40 + 20 * i, 20), { backoffMs: 1 })));
-          await context.expect.poll(() => queues.old.counts(), soon).toEqual(noJobs);
+          await context.expect.poll(() => queues.old.counts(), soon).toMatchObject(noJobs);
           await Promise.all(workers.map((worker) => worker.close()));
+          const history = isSince(version, '0.13.0') ? { completed: doneByNew.length } : {};
+          expect(await queues.old.counts()).toEqual({ ...noJobs, ...history });
           expect([done.sort((a, b) => a - b), busy.size]).toEqual([range(-2, 82), 4]);
           const recorded: number[] = [];
           for await (const { data } of queues.new.history.list()) recorded.push(data);
@@ -268,7 +271,7 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
           const progress = queues.new.watchProgress(id).next();
           expect([await queues.new.cancel(id), (await progress).done]).toEqual([true, true]);
           const { succeeded: isOwner } = await db.kv.txn({ compare: [job.isOwner()] });
-          const isAborted = !['0.9.0', '0.10.0', '0.11.0'].includes(version);
+          const isAborted = isSince(version, '0.12.0');
           await context.expect.poll(() => [isOwner, job.signal.aborted], soon).toEqual([false, isAborted]);
           await queues.new.add(2);
           finished.resolve();
