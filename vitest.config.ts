@@ -49,7 +49,7 @@ const group0: Settings = { sequence: { groupOrder: 0 }, testTimeout: timeoutOf(6
  * it natively, as it does for users.
  */
 const built: Settings = {
-  globalSetup: 'test/build.ts',
+  globalSetup: 'test/support/vitest/build.ts',
   server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
   testTimeout: timeoutOf(900_000),
   hookTimeout: 120_000,

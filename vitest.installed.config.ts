@@ -28,7 +28,7 @@ export default defineConfig({
   test: {
     pool: 'forks',
     include: ['test/e2e/recipes/integrations.test.ts'],
-    globalSetup: folder === undefined ? 'test/build.ts' : [],
+    globalSetup: folder === undefined ? 'test/support/vitest/build.ts' : [],
     server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
     testTimeout: 120_000,
     hookTimeout: 120_000,

@@ -9,7 +9,7 @@ export default defineConfig({
     fileParallelism: false,
     reporters: ['default', './scripts/summary-reporter.mjs'],
     include: ['test/soak/**/*.test.ts'],
-    globalSetup: 'test/build.ts',
+    globalSetup: 'test/support/vitest/build.ts',
     server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
     testTimeout: 1_800_000,
     hookTimeout: 300_000,

@@ -9,10 +9,10 @@ import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import type { JsonTestResults } from 'vitest/reporters';
-import { assemble } from '../../previous-release/checkout.ts';
-import { type Release, releases } from '../../previous-release/releases.ts';
+import { assemble } from '../../compatibility/checkout.ts';
+import { type Release, releases } from '../../compatibility/releases.ts';
 
-const config = fileURLToPath(new URL('../../previous-release/vitest.config.ts', import.meta.url));
+const config = fileURLToPath(new URL('../../compatibility/vitest.config.ts', import.meta.url));
 
 async function runTests({ files, omitted }: Release, directory: string): Promise<JsonTestResults> {
   const report = join(directory, 'report.json');

@@ -5,9 +5,9 @@
 
 import type * as current from '@quorate/quorate';
 import { describe, expect, expectTypeOf, onTestFinished, test } from 'vitest';
-import * as client from './released/client.ts';
-import * as quorate from './released/quorate.ts';
-import * as parts from './released/recipes.ts';
+import * as client from './exports/client.ts';
+import * as quorate from './exports/quorate.ts';
+import * as parts from './exports/recipes.ts';
 
 describe.each(Object.entries({ quorate, 'quorate/client': client, recipes: parts }))('%s', (_, released) => {
   test('still exports every function, class and constant of earlier releases', () => {

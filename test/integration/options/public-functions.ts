@@ -32,11 +32,11 @@ type Functions = Record<string, PublicFunction>;
 
 /** `simulate` passes its options only to this function, and would take seconds to run. */
 const simulation = await vi.importActual<{ settingsOf(options: never, faultKinds: string[]): unknown }>(
-  '../../packages/sim/src/simulate/options.ts',
+  '../../../packages/sim/src/simulate/options.ts',
 );
 
 const { mockJob } = await vi.importActual<{ mockJob(members: never): { attempt: number } }>(
-  '../../packages/sim/src/mock-job.ts',
+  '../../../packages/sim/src/mock-job.ts',
 );
 
 const nothing = (): void => {};

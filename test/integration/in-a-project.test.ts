@@ -6,7 +6,7 @@ import { join, relative } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { Client, open } from '@quorate/quorate';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { freePorts } from './support/ports.ts';
+import { freePorts } from '../support/ports.ts';
 
 function newProject(): { project: string; dataDir: string } {
   const project = mkdtempSync(join(tmpdir(), 'quorate-project-'));

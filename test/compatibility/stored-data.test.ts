@@ -1,6 +1,6 @@
 /**
  * Checks that data stored by released versions opens completely and stays readable by them.
- * `support/upgrades/stored-by-0.1.0.json` holds the compressed files of a 0.1.0 member with puts, a delete,
+ * `stored-by-0.1.0.json` holds the compressed files of a 0.1.0 member with puts, a delete,
  * a compaction at revision 3, a large value, a lease, a transaction, a membership change and an
  * alarm.
  */
@@ -15,7 +15,7 @@ import { open, type Quorate } from '@quorate/quorate';
 import { nodeClock } from '@quorate/runtime';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-const stored = new URL('support/upgrades/stored-by-0.1.0.json', import.meta.url);
+const stored = new URL('../support/upgrades/stored-by-0.1.0.json', import.meta.url);
 const segment = 'wal/0000000000000000-0000000000000001.wal';
 const segmentBytes = 64 * 1024;
 

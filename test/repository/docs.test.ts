@@ -6,16 +6,14 @@
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { env } from 'node:process';
-import { fileURLToPath } from 'node:url';
 import { kindOf } from '@quorate/apply';
 import { crashPointNames, flagName } from '@quorate/base';
 import { type AnyMethod, InternalRaftRequest, type KvErrorCode, kvErrors, Status, services } from '@quorate/proto';
 import { flagNames as flagsOfKvctl } from 'kvctl';
 import { environmentName, type FlagSpec, flagTable, ignoredFlagNames, oldNames } from 'kvd';
 import { describe, expect, test } from 'vitest';
-import { headingsOf } from './support/code-base/markdown.ts';
-
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
+import { headingsOf } from '../support/code-base/markdown.ts';
+import { root } from '../support/root.ts';
 
 interface Document {
   /** Paths are relative to the repository root. */
@@ -209,7 +207,7 @@ describe('names', () => {
 });
 
 function isDocsTest(path: string): boolean {
-  return path === 'test/docs.test.ts';
+  return path === 'test/repository/docs.test.ts';
 }
 
 function upper(flag: string): string {

@@ -1,9 +1,7 @@
 /** Builds the programs once before the suites that start real processes. */
 import { spawnSync } from 'node:child_process';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
+import { join } from 'node:path';
+import { root } from '../root.ts';
 
 const done = Symbol.for('quorate: built for this run');
 

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 // The build scripts have no types.
-const load = (name: string) => import(new URL(`../scripts/${name}`, import.meta.url).href);
+const load = (name: string) => import(new URL(`../../scripts/${name}`, import.meta.url).href);
 const { rewrite, rewriteChunks } = await load('rewrite.mjs');
 const { compactChunks } = await load('compact-chunks.mjs');
 

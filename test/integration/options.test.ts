@@ -47,7 +47,7 @@ const rejectsUnset = /^(new Client: endpoints|json\.(put|save|putAll|delete): if
 /** These have always required a real number. */
 const rejectsStrings =
   /^((json|atomic)\.\w+: ttl|json\.(put|save|putAll|delete): ifRevision|open: timeoutMs|simulate: .*)$/;
-const packages = join(import.meta.dirname, '..', 'packages');
+const packages = join(import.meta.dirname, '..', '..', 'packages');
 
 const discoveries = new Map<string, Discovery>();
 

@@ -4,12 +4,11 @@
  * outdated.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join, relative } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { cyclesOf, importGraph, topLevelOf } from './support/code-base/import-graph.ts';
+import { cyclesOf, importGraph, topLevelOf } from '../support/code-base/import-graph.ts';
+import { root } from '../support/root.ts';
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /**
  * Marks a type-only dependency in the table. For example, raft knows message types but not their
  * codecs.

@@ -1,6 +1,6 @@
 /** A release that the upgrade tests need may be missing in a shallow clone, but not in CI. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { releasedBuild, releasedLibrary } from './support/upgrades/released.ts';
+import { releasedBuild, releasedLibrary } from '../support/upgrades/released.ts';
 
 const missing = 'no-such-release';
 

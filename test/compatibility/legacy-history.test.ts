@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type DurableOptions, open, type Quorate } from '@quorate/quorate';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { freePorts } from './support/ports.ts';
-import { releasedBuild, releasedOpen } from './support/upgrades/released.ts';
+import { freePorts } from '../support/ports.ts';
+import { releasedBuild, releasedOpen } from '../support/upgrades/released.ts';
 
 const open010 = await releasedOpen<typeof open>('bbf8609');
 const open045 = await releasedOpen<typeof open>('4c43b7d');

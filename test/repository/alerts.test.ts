@@ -6,12 +6,12 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { parse, stringify } from 'yaml';
-import { headingsOf } from './support/code-base/markdown.ts';
-import { unknownMetrics } from './support/code-base/metrics-reference.ts';
+import { headingsOf } from '../support/code-base/markdown.ts';
+import { unknownMetrics } from '../support/code-base/metrics-reference.ts';
+import { root } from '../support/root.ts';
 
 interface Rule {
   readonly alert: string;
@@ -19,7 +19,6 @@ interface Rule {
   readonly annotations: { readonly summary: string; readonly runbook: string };
 }
 
-const root = fileURLToPath(new URL('../', import.meta.url));
 const alertsFile = join(root, 'deploy', 'alerts.yml');
 const { groups } = parse(readFileSync(alertsFile, 'utf8')) as { readonly groups: readonly { rules: Rule[] }[] };
 const rules = groups.flatMap((group) => group.rules);

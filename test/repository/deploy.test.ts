@@ -22,9 +22,9 @@ import { flagNames } from 'kvctl';
 import { environmentName, flagTable } from 'kvd';
 import { describe, expect, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
-import { templates as templateNames } from './support/deploy/templates.ts';
+import { templates as templateNames } from '../support/deploy/templates.ts';
 
-const directory = fileURLToPath(new URL('../deploy/', import.meta.url));
+const directory = fileURLToPath(new URL('../../deploy/', import.meta.url));
 const read = (name: string): string => readFileSync(join(directory, name), 'utf8');
 
 const templates = templateNames.map((name) => `../examples/templates/${name}`);

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
-import { root } from './support/root.ts';
-import { coreTests, nodeVersionTests, simulatorSample, testFiles } from './support/vitest/suites.ts';
+import { root } from '../support/root.ts';
+import { coreTests, nodeVersionTests, simulatorSample, testFiles } from '../support/vitest/suites.ts';
 
 /** Returns the files that vitest selects with these arguments, as `project:path`. */
 async function list(...args: string[]): Promise<string[]> {

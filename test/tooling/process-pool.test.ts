@@ -1,7 +1,7 @@
 /** Unit tests also run on the other supported versions of Node.js. */
 import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { otherNodes } from './support/vitest/process-pool.ts';
+import { otherNodes } from '../support/vitest/process-pool.ts';
 
 const nodes = otherNodes();
 

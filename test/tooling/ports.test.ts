@@ -1,6 +1,6 @@
 /** Checks that concurrent tests get different ports. */
 import { expect, test } from 'vitest';
-import { freePorts, Ports } from './support/ports.ts';
+import { freePorts, Ports } from '../support/ports.ts';
 
 test('concurrent test files get different ports, regardless of their pool ids', async () => {
   const others = [await Ports.claim(), await Ports.claim(), await Ports.claim()];

@@ -6,14 +6,14 @@ import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { stringify } from 'yaml';
-import { unknownMetrics } from './support/code-base/metrics-reference.ts';
+import { unknownMetrics } from '../support/code-base/metrics-reference.ts';
 
 interface Panel {
   readonly title: string;
   readonly targets?: readonly { readonly expr: string }[];
 }
 
-const file = new URL('../deploy/dashboard.json', import.meta.url);
+const file = new URL('../../deploy/dashboard.json', import.meta.url);
 const { panels } = JSON.parse(readFileSync(file, 'utf8')) as { readonly panels: readonly Panel[] };
 const expressions = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
 

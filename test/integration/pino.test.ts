@@ -3,7 +3,7 @@
 import { Client, open } from '@quorate/quorate';
 import { pino } from 'pino';
 import { expect, test, vi } from 'vitest';
-import { freePorts } from './support/ports.ts';
+import { freePorts } from '../support/ports.ts';
 
 function recordingLogger() {
   const lines: unknown[] = [];

@@ -4,8 +4,8 @@
 import { needs } from '@quorate/base/testing';
 import { type Call, checkRun, historyLines } from '@quorate/checker';
 import { describe, expect, test } from 'vitest';
-import { porcupineProgram, runPorcupine } from './support/workloads/porcupine.ts';
-import { SeenStore } from './support/workloads/seen-store.ts';
+import { porcupineProgram, runPorcupine } from '../support/workloads/porcupine.ts';
+import { SeenStore } from '../support/workloads/seen-store.ts';
 
 const key = 'x';
 const put = (value: string): Call => ({ kind: 'put', key, value });

@@ -2,11 +2,10 @@
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { root } from '../support/root.ts';
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const reporter = join(root, 'scripts', 'summary-reporter.mjs');
 let directory: string;
 
