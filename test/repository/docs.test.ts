@@ -217,7 +217,7 @@ function upper(flag: string): string {
 /** The option names that the benchmarks pass to parseArgs. */
 function optionsOfRunners(): string[] {
   const programs = sources
-    .filter(({ path }) => /^(?:bench\/src|test\/(?:mutants|planted|sim))\//.test(path))
+    .filter(({ path }) => /^(?:bench\/src|test\/(?:bugs|crash|fault-injection|sim))\//.test(path))
     .map(({ text }) => text);
   const option = /[{ ]'?([a-z-]+)'?: \{ type: '(?:string|boolean)'/g;
   return programs.flatMap((text) => [...text.matchAll(option)].map((match) => match[1]!));

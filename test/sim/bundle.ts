@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build } from 'rolldown';
-import type { SourcePlugin } from '../mutants/mutant.ts';
+import type { SourcePlugin } from '../bugs/bug.ts';
 
 export interface Bundle {
   /** Has a file `NAME.mjs` for each input. It is deleted when the process exits. */

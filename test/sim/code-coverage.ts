@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseAst } from 'rolldown/parseAst';
-import type { SourcePlugin } from '../mutants/mutant.ts';
+import type { SourcePlugin } from '../bugs/bug.ts';
 
 /** A function body, a conditional block (a branch, a case, a loop body or a catch), or another statement. */
 export interface Unit {

@@ -68,7 +68,7 @@ export function suiteOf(path: string): Suite {
   if (project === 'core' || path === simulatorSample) return 'quick';
   if (!project.includes('unit')) return 'full';
   // This one matches source text, so it would interrupt every refactoring.
-  if (path === 'test/mutants.test.ts') return 'full';
+  if (path === 'test/bugs/catalog.test.ts') return 'full';
   return recordedSeconds(path) < slowSeconds ? 'quick' : 'full';
 }
 

@@ -1,0 +1,22 @@
+/** Bugs in continuous backups. */
+import type { Bug } from '../bug.ts';
+
+export const backup: readonly Bug[] = [
+  {
+    id: 'recorder-mixes-histories',
+    violates: 'safety',
+    fault: 'After a reconnect, the recorder appends the changes of a restored cluster to the old series.',
+    file: 'packages/backup/src/continuous/continuity.ts',
+    from: "return (await matchesCluster(options, at)) ? undefined : 'replaced';",
+    to: 'return undefined;',
+  },
+  {
+    id: 'recorder-appends-after-torn-tail',
+    like: 'etcd 15069',
+    violates: 'safety',
+    fault: 'After a crash, the recorder appends behind a torn frame, so the later changes cannot be restored.',
+    file: 'packages/backup/src/continuous/recorder.ts',
+    from: 'appendTo: end.unreadableBytes > 0 ? undefined : file,',
+    to: 'appendTo: file,',
+  },
+];

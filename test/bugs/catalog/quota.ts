@@ -1,0 +1,91 @@
+/** Bugs in the space quota and its alarm. */
+import { type Bug, bugsIn } from '../bug.ts';
+
+const quotaTest = 'packages/quota/src/backend-quota.test.ts';
+const alarmTest = 'packages/quota/src/alarm-store.test.ts';
+const gateTest = 'packages/server/src/state/space-gate.test.ts';
+
+export const quota: readonly Bug[] = [
+  ...bugsIn('packages/quota/src/backend-quota.ts', quotaTest, [
+    {
+      id: 'nested-puts-are-free',
+      fault: 'Puts in nested transactions bypass an exhausted quota.',
+      from: 'else if (op.requestTxn !== undefined) cost += txnCost(op.requestTxn);',
+      to: '',
+    },
+    {
+      id: 'other-branch-is-free',
+      fault: 'Puts in the failure branch of a transaction bypass the quota.',
+      from: 'Math.max(branchCost(txn.success), branchCost(txn.failure))',
+      to: 'branchCost(txn.success)',
+    },
+    {
+      id: 'full-store-rejects-deletes',
+      fault: 'A full store rejects deletes, so space cannot be freed.',
+      from: 'return cost === 0 || this.limitBytes === 0 || ',
+      to: 'return this.limitBytes === 0 || ',
+    },
+  ]),
+  ...bugsIn('packages/server/src/state/space-gate.ts', gateTest, [
+    {
+      id: 'quota-of-the-file',
+      fault: 'Pages freed by a compaction count as used.',
+      from: 'return backend.sizeInUseBytes() + backend.stagedBytes;',
+      to: 'return backend.sizeBytes();',
+    },
+    {
+      id: 'staged-bytes-are-free',
+      fault: 'Uncommitted bytes are not counted, so a burst of writes exceeds the quota.',
+      from: 'return backend.sizeInUseBytes() + backend.stagedBytes;',
+      to: 'return backend.sizeInUseBytes();',
+    },
+    {
+      id: 'alarm-never-disarmed',
+      fault: 'Writes are still rejected after space has been freed.',
+      from: 'if (hasSpace && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;',
+      to: '',
+    },
+  ]),
+  ...bugsIn('packages/server/src/state/write-queue.ts', 'packages/server/src/state/write-queue.test.ts', [
+    {
+      id: 'small-put-overtakes',
+      fault: 'A put that fits overtakes an earlier one that waits for space, and is then overwritten by it.',
+      from: 'oldest === undefined || write.cost === 0 ?',
+      to: 'true ?',
+    },
+    {
+      id: 'delete-waits-for-space',
+      fault: 'A delete waits behind the put for which it would free space.',
+      from: 'oldest === undefined || write.cost === 0 ?',
+      to: 'oldest === undefined ?',
+    },
+    {
+      id: 'unbounded-embedded-writes',
+      fault: 'A burst of embedded writes bypasses the queue and overloads the member.',
+      from: ' && this.#inFlightCount < writesInFlightMax',
+      to: '',
+    },
+  ]),
+  ...bugsIn('packages/quota/src/alarm-store.ts', alarmTest, [
+    {
+      id: 'alarm-forgotten-by-restart',
+      fault: 'A restarted member accepts writes that all other members reject.',
+      from: 'this.#backend.put(buckets.alarm, keyOf(alarm), noValue);',
+      to: '',
+    },
+    {
+      id: 'one-disarm-clears-all-alarms',
+      fault: 'The alarms of all members are cleared when one member has free space.',
+      from: 'if (members.size === 0) this.#members.delete(type);',
+      to: 'this.#members.delete(type);',
+    },
+  ]),
+  ...bugsIn('packages/apply/src/alarm-guard.ts', 'packages/apply/src/alarm-guard.test.ts', [
+    {
+      id: 'transactions-pass-the-alarm',
+      fault: 'Transactions can still write while the NOSPACE alarm rejects puts.',
+      from: 'costOf(request) > 0',
+      to: 'request.put !== undefined',
+    },
+  ]),
+];

@@ -1,0 +1,141 @@
+/** Bugs in the read cache: one for each invalidation and check. They were written along with their workloads. */
+import type { Bug } from '../bug.ts';
+
+const publisher = 'packages/server/src/consensus/index-publisher.ts';
+const cache = 'packages/server/src/services/read-cache.ts';
+const threadCache = 'packages/quorate/src/replicas/thread/thread-read-cache.ts';
+const common = { violates: 'safety', needsLocalReads: true } as const;
+
+export const readCache: readonly Bug[] = [
+  {
+    ...common,
+    id: 'read-cache-misses-key',
+    fault: 'A change of a key does not invalidate it.',
+    file: publisher,
+    from: 'changesKey(key: Buffer): void {',
+    to: 'changesKey(key: Buffer): void { return;',
+  },
+  {
+    ...common,
+    id: 'read-cache-misses-range-delete',
+    fault: 'A range delete invalidates nothing.',
+    file: publisher,
+    from: 'deletesRange(): void {',
+    to: 'deletesRange(): void { return;',
+  },
+  {
+    ...common,
+    id: 'read-cache-misses-revocation',
+    fault: 'A revocation does not invalidate the keys of its lease.',
+    file: publisher,
+    from: 'revokesLease(): void {',
+    to: 'revokesLease(): void { return;',
+  },
+  {
+    ...common,
+    id: 'read-cache-misses-other-entries',
+    fault: 'A change of users, alarms or members invalidates nothing.',
+    file: publisher,
+    from: 'affectsAll(): void {',
+    to: 'affectsAll(): void { if (this.#index > this.#options.state.appliedIndex) return;',
+  },
+  {
+    ...common,
+    id: 'read-cache-misses-unexamined-entries',
+    fault: 'Entries that were applied without a lease, or arrived in a snapshot, invalidate nothing.',
+    file: publisher,
+    from: 'this.affectsAll();',
+    to: '',
+  },
+  {
+    ...common,
+    id: 'read-cache-keeps-void-lease',
+    fault: 'The published lease stays in place after the member has lost its own.',
+    file: publisher,
+    from: '      indexes.clearLease();',
+    to: '',
+  },
+  {
+    ...common,
+    id: 'read-cache-outlives-member',
+    fault: 'The published lease stays in place after the member has released its own and stopped.',
+    file: publisher,
+    from: 'this.#indexes.clearLease();',
+    to: '',
+  },
+  {
+    ...common,
+    id: 'read-cache-misses-replaced-tail',
+    fault: 'Entries that replace those of a deposed leader are not examined.',
+    file: publisher,
+    from: 'this.#index = Math.min(this.#index, appliedIndex);',
+    to: '',
+  },
+  {
+    ...common,
+    id: 'read-cache-ignores-pending-snapshot',
+    fault: 'The member examines its log while a snapshot is replacing it.',
+    file: publisher,
+    from: ' || rawNode.hasPendingSnapshot',
+    to: '',
+  },
+  {
+    ...common,
+    id: 'read-cache-publishes-after-save',
+    fault: 'The effects of entries are published only once they have been written.',
+    file: 'packages/server/src/consensus/raft-node.ts',
+    from: 'this.#options.hooks.beforeSave();',
+    to: 'if (this.#hasSaved || rawNode.lastIndex === this.#options.storage.lastIndex()) this.#options.hooks.beforeSave();',
+  },
+  {
+    ...common,
+    id: 'read-cache-loads-applied-late',
+    fault: 'A response is stored with the index that was applied when it arrived.',
+    file: cache,
+    from: 'ring.set(hash, request, record, index);',
+    to: 'ring.set(hash, request, record, this.#options.indexes.appliedIndex);',
+  },
+  {
+    ...common,
+    violates: 'liveness',
+    id: 'read-cache-without-clock-offset',
+    fault:
+      "The lease is published on the member's clock, so that it looks expired or is bounded only by the wall clock.",
+    file: publisher,
+    from: 'lease.sentMs + this.#offsetMs',
+    to: 'lease.sentMs',
+  },
+  {
+    ...common,
+    id: 'read-cache-ignores-suspension',
+    fault: 'A hit trusts the monotonic clock, which stops while its host is suspended.',
+    file: cache,
+    from: 'isLeaseValid(indexes.lease, nowMs, clock)',
+    to: 'isLeaseValid(indexes.lease, nowMs, { wallMs: () => indexes.lease.sentWallMs })',
+  },
+  {
+    ...common,
+    id: 'read-cache-ignores-attribute',
+    fault: 'A member keeps publishing its lease after it has lost the attribute that makes leaders wait for it.',
+    file: 'packages/server/src/consensus/read-lease-holder.ts',
+    from: ' && state.hasLocalReads(memberId) ? lease',
+    to: ' ? lease',
+  },
+  {
+    ...common,
+    violates: 'liveness',
+    id: 'read-cache-of-previous-member',
+    fault: "A thread's next member does not get a cache, because that of the previous one is kept.",
+    file: threadCache,
+    from: 'if (memory?.id === this.#current?.memory.id) return;',
+    to: 'if (this.#current !== undefined) return;',
+  },
+  {
+    ...common,
+    id: 'read-cache-overtakes-events',
+    fault: 'A hit does not wait for the watch events that are in transit between the threads.',
+    file: threadCache,
+    from: 'Atomics.load(current.memory.messageCount, 0) === this.#messageCount',
+    to: 'true',
+  },
+];
