@@ -195,11 +195,24 @@ export class RangeScan {
   }
 
   /**
-   * The unread remainder of the range, so that another thread can read it. Undefined unless its
-   * rows go into the response unfiltered and in store order.
+   * Runs one step of counting, without reading a row of {@link rest}. Returns true once `rest` is
+   * known. Throws KvError compacted or futureRev.
+   */
+  count(keysMax: number): boolean {
+    if (this.#isSorted || this.#filtered || this.#end === undefined) return true;
+    if (this.#phase === 'start') this.#begin(keysMax);
+    if (this.#phase === 'count') this.#countStep();
+    else this.#counted(this.#view.range(this.#key, this.#end, { countOnly: true }));
+    return this.#isCounted;
+  }
+
+  /**
+   * The unread remainder of the range, for a caller that reads it without further steps. Undefined
+   * unless its rows go into the response unfiltered and in store order.
    */
   get rest(): RangeRest | undefined {
-    if (this.#phase !== 'rows' || !this.#isCounted || this.#isSorted || this.#filtered) return undefined;
+    if (this.#phase !== 'rows' || !this.#isCounted) return undefined;
+    if (this.#isSorted || this.#filtered || this.#request.countOnly) return undefined;
     return {
       key: this.#key,
       end: this.#end === '\0' ? undefined : this.#end,

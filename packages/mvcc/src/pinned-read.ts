@@ -2,7 +2,7 @@
  * A read transaction that spans event loop iterations. Compactions still take effect for new reads,
  * but physical removal waits until the pin is released.
  */
-import { invariant } from '@quorate/base';
+import { KvError } from '@quorate/proto';
 import type { Compactor } from './compaction.ts';
 import { type StoreParts, StoreReadTxn } from './read-txn.ts';
 import { type LocateLimits, locateRows, type RangeRest, type RowLocations } from './row-locations.ts';
@@ -10,9 +10,9 @@ import type { ReadTxn } from './types.ts';
 
 /** A view in which every revision that was readable at its creation stays readable. */
 export interface PinnedRead extends ReadTxn {
-  /** Locates rows for another thread to read. Requires the pin. */
-  locate(range: RangeRest, limits: LocateLimits): RowLocations;
-  /** Reads rows found by {@link locate}. Requires the pin. Throws CorruptionError. */
+  /** Locates rows without reading them. Throws KvError compacted, but only without the pin. */
+  locate(range: RangeRest, limits: LocateLimits, rowsMax?: number): RowLocations;
+  /** Reads rows found by {@link locate}, in the same turn or under the pin. Throws CorruptionError. */
   recordsAt(revisions: readonly number[]): Buffer[];
   /** Like {@link recordsAt}, but without a copy: each record is valid only during its `visit` call. */
   borrowRecordsAt(revisions: readonly number[], visit: (record: Buffer) => void): void;
@@ -38,20 +38,18 @@ export class StorePinnedRead extends StoreReadTxn implements PinnedRead {
     return this.#pinnedAt ?? this.#parts.compactRevision;
   }
 
-  locate(range: RangeRest, limits: LocateLimits): RowLocations {
-    invariant(this.#pinnedAt !== undefined && range.at >= this.#pinnedAt, 'rows located without a pin');
-    return locateRows(this.index, range, limits);
+  locate(range: RangeRest, limits: LocateLimits, rowsMax: number = limits.keysMax): RowLocations {
+    if (range.at < this.compactRevision) throw new KvError('compacted');
+    return locateRows(this.index, range, limits, rowsMax);
   }
 
   recordsAt(revisions: readonly number[]): Buffer[] {
-    invariant(this.#pinnedAt !== undefined, 'rows read without a pin');
     const records: Buffer[] = [];
     for (let i = 0; i < revisions.length; i += 2) records.push(this.#parts.rows.read(revisions[i]!, revisions[i + 1]!));
     return records;
   }
 
   borrowRecordsAt(revisions: readonly number[], visit: (record: Buffer) => void): void {
-    invariant(this.#pinnedAt !== undefined, 'rows read without a pin');
     for (let i = 0; i < revisions.length; i += 2) visit(this.#parts.rows.read(revisions[i]!, revisions[i + 1]!, true));
   }
 

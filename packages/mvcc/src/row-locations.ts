@@ -1,4 +1,4 @@
-/** Locates the rows of a range without reading them, so that another thread can read them. */
+/** Locates the rows of a range in the index, so that any thread can then read them. */
 import type { Key } from '@quorate/base';
 import type { TreeIndex } from './index/tree-index.ts';
 
@@ -29,7 +29,12 @@ export interface RowLocations {
   readonly rest: RangeRest | undefined;
 }
 
-export function locateRows(index: TreeIndex, range: RangeRest, { keysMax, sizeBytesMax }: LocateLimits): RowLocations {
+export function locateRows(
+  index: TreeIndex,
+  range: RangeRest,
+  { keysMax, sizeBytesMax }: LocateLimits,
+  rowsMax: number,
+): RowLocations {
   const { key, end, at, descending } = range;
   const { versions } = index;
   const revisions: number[] = [];
@@ -38,7 +43,7 @@ export function locateRows(index: TreeIndex, range: RangeRest, { keysMax, sizeBy
   let sizeBytes = 0;
   let next: Key | undefined;
   const visit = (id: number, position: { readonly key: Key }): boolean => {
-    if (sizeBytes >= sizeBytesMax) {
+    if (sizeBytes >= sizeBytesMax || count === rowsMax) {
       next = position.key;
       return false;
     }

@@ -40,9 +40,11 @@ import type { StateMachine } from '../state/state-machine.ts';
 import type { WriteCall } from '../state/write.ts';
 import type { WriteQueues } from '../state/write-queue.ts';
 import { ExpensiveReads } from './expensive-reads.ts';
-import { assertStreamable, RangeServer, type ReadCall } from './range-server.ts';
+import { RangeServer } from './range-server.ts';
+import { assertStreamable } from './range-stream.ts';
 import { ReadTimes, type TimedReply } from './read-times.ts';
 import { ReservedReply } from './reserved-reply.ts';
+import type { ReadCall } from './sliced-read.ts';
 
 export interface KvServerOptions {
   readonly clock: Clock;

@@ -22,7 +22,8 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
-import { RangeServer, type ReadCall } from './range-server.ts';
+import { RangeServer } from './range-server.ts';
+import type { ReadCall } from './sliced-read.ts';
 
 const clock: Clock = {
   nowMs: () => performance.now(),

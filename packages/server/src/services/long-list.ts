@@ -1,120 +1,81 @@
 /**
- * Offloads reading the rows of a large range to a worker thread and assembles the result. The main
- * thread only walks the index in slices and reads the rows that the worker cannot: uncommitted
- * rows, and corrupt ones, which it reports.
+ * Offloads the slices of a large range to a worker thread. The main thread only walks the index, and
+ * reads the rows that the worker cannot: uncommitted rows, and corrupt ones, which it reports.
  */
 import type { PinnedRows } from '@quorate/backend';
-import type { PinnedRead, RangeRest, RowList, RowLocations, Store } from '@quorate/mvcc';
+import type { RowList } from '@quorate/mvcc';
 import { encodeRangePiece, keyValueWithoutValue } from '@quorate/proto';
 import type { ListThreads } from '../runtime.ts';
-
-export interface LongListOptions {
-  readonly threads: ListThreads;
-  readonly store: Pick<Store, 'pinRows'>;
-  readonly view: PinnedRead;
-  readonly keysOnly: boolean;
-  /** Schedules a slice to run alone in a later event loop turn. */
-  readonly soon: (slice: () => void) => void;
-  /** Throws once the call is canceled or the store is replaced. */
-  readonly checkActive: () => void;
-  /** Receives the pieces in order. Together they are the encoded rows of a RangeResponse. */
-  readonly onPiece: (piece: Buffer) => void;
-  readonly onEnd: () => void;
-  readonly onError: (error: unknown) => void;
-}
+import { type RangeReader, type Slice, sliceLimits } from './range-reader.ts';
+import type { ReadSteps, SlicedRead } from './sliced-read.ts';
 
 /**
  * Size of one slice: up to 20 ms for the worker and 0.2 ms for the index walk. The handoff costs
  * the main thread as much as the walk, so slices are large enough that most ranges need only one.
  */
-const slice = { keysMax: 2_000, sizeBytesMax: 8 * 1024 * 1024 } as const;
+const workerLimits = { keysMax: 2_000, sizeBytesMax: 8 * 1024 * 1024 } as const;
 /** Ranges up to this size are read on the main thread, because a handoff would cost more. */
-const short = { keysMax: 250, sizeBytesMax: 128 * 1024 } as const;
+const short = { keysMax: 2 * sliceLimits.keysMax, sizeBytesMax: sliceLimits.sizeBytesMax } as const;
 
-/**
- * Emits all rows of `rest`. Returns false without emitting any if the range is large and no worker
- * is ready. Throws KvError.
- */
-export function readLongList(rest: RangeRest, options: LongListOptions): boolean {
-  const { threads, view, onEnd } = options;
-  const locations = view.locate(rest, slice);
-  const { revisions, sizeBytes } = locations;
-  if (locations.rest === undefined && revisions.length <= 2 * short.keysMax && sizeBytes <= short.sizeBytesMax) {
-    readOnMainThread(locations, options);
-    onEnd();
-    return true;
-  }
-  if (!threads.areReady()) return false;
-  readSlice(locations, options);
-  return true;
+/** Selects a slice for a worker, unless the rest of the range is short or no worker is ready. */
+export function selectForWorker(reader: RangeReader, { view }: SlicedRead, threads: ListThreads): Slice | undefined {
+  if (reader.rest === undefined) return undefined;
+  const locations = view.locate(reader.rest, workerLimits);
+  const { revisions, sizeBytes, rest } = locations;
+  const isShort = rest === undefined && revisions.length / 2 <= short.keysMax && sizeBytes <= short.sizeBytesMax;
+  return isShort || !threads.areReady() ? undefined : reader.advance(locations);
 }
 
-/** Reads the rows at `locations` on a worker, then continues with the next slice. */
-function readSlice(locations: RowLocations, options: LongListOptions): void {
-  const { view, soon, checkActive, onEnd } = options;
-  const { rest } = locations;
-  readOnWorker(locations, options, () => {
-    if (rest === undefined) {
-      onEnd();
-      return;
-    }
-    soon(() => {
-      attempt(options, () => {
-        checkActive();
-        readSlice(view.locate(rest, slice), options);
-      });
-    });
-  });
-}
-
-function attempt({ onError }: LongListOptions, action: () => void): void {
-  try {
-    action();
-  } catch (error) {
-    onError(error);
-  }
-}
-
-function readOnMainThread({ revisions }: Pick<RowLocations, 'revisions'>, options: LongListOptions): void {
-  if (revisions.length === 0) return;
-  const records = options.view.recordsAt(revisions);
-  options.onPiece(encodeRangePiece(options.keysOnly ? records.map(keyValueWithoutValue) : records));
-}
-
-function readOnWorker(locations: RowLocations, options: LongListOptions, next: () => void): void {
-  const { threads, store, keysOnly, checkActive } = options;
-  const lend = (): PinnedRows | undefined => {
-    try {
-      checkActive();
-      return store.pinRows();
-    } catch {
-      // The read callback checks again and reports the error.
-      return undefined;
-    }
+/** Like {@link RangeReader.encode}, but on a worker and in pieces. */
+export function* encodeOnWorker(
+  reader: RangeReader,
+  read: SlicedRead,
+  threads: ListThreads,
+  slice: Slice,
+): ReadSteps<Buffer[]> {
+  const { revisions, sizeBytes } = slice;
+  const { keysOnly } = reader.request;
+  let list: RowList | undefined;
+  yield (resume) => {
+    const done = (result: RowList | undefined): void => {
+      list = result;
+      resume();
+    };
+    threads.read({ revisions, sizeBytes, keysOnly }, () => pinRows(read), done);
   };
-  threads.read({ ...locations, keysOnly }, lend, (list) => {
-    attempt(options, () => {
-      checkActive();
-      if (list === undefined) readOnMainThread(locations, options);
-      else takeList(list, locations, options);
-      next();
-    });
+  if (list === undefined) return [reader.encode(slice)];
+  return fillGaps(list, revisions, (missing) => {
+    const records = read.view.recordsAt(missing);
+    return encodeRangePiece(keysOnly ? records.map(keyValueWithoutValue) : records);
   });
 }
 
-/** Emits the worker's rows, filling in the missing ones from the main thread. */
-function takeList({ bytes, missing }: RowList, { revisions }: RowLocations, options: LongListOptions): void {
+function pinRows(read: SlicedRead): PinnedRows | undefined {
+  try {
+    read.checkActive();
+    return read.store.pinRows();
+  } catch {
+    // The read checks again when it resumes, and reports the error.
+    return undefined;
+  }
+}
+
+/** Returns the worker's rows, with a piece from `encode` for each run of rows that it skipped. */
+function fillGaps(
+  { bytes, missing }: RowList,
+  revisions: readonly number[],
+  encode: (revisions: readonly number[]) => Buffer,
+): Buffer[] {
+  const pieces: Buffer[] = [];
   let from = 0;
   for (let i = 0; i < missing.length; ) {
     const offset = missing[i + 1]!;
-    const here: number[] = [];
-    for (; missing[i + 1] === offset; i += 2) {
-      const row = 2 * missing[i]!;
-      here.push(revisions[row]!, revisions[row + 1]!);
-    }
-    if (offset > from) options.onPiece(bytes.subarray(from, offset));
-    readOnMainThread({ revisions: here }, options);
+    const first = missing[i]!;
+    while (missing[i + 1] === offset) i += 2;
+    if (offset > from) pieces.push(bytes.subarray(from, offset));
+    pieces.push(encode(revisions.slice(2 * first, 2 * (missing[i - 2]! + 1))));
     from = offset;
   }
-  if (bytes.length > from) options.onPiece(bytes.subarray(from));
+  if (bytes.length > from) pieces.push(bytes.subarray(from));
+  return pieces;
 }

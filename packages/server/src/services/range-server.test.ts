@@ -19,7 +19,8 @@ import { beforeAll, beforeEach, expect, test } from 'vitest';
 import { HeaderSource } from '../consensus/response-header.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import type { ReadCost } from './expensive-reads.ts';
-import { assertStreamable, RangeServer } from './range-server.ts';
+import { RangeServer } from './range-server.ts';
+import { assertStreamable } from './range-stream.ts';
 
 const keyCount = 5_000;
 const rowsPerTurnMax = 1_000;
@@ -76,9 +77,17 @@ function counting(view: ReadTxn): ReadTxn {
   };
 }
 
-function pin(): Pick<PinnedRead, keyof ReadTxn | 'release'> {
+function pin(): Omit<PinnedRead, 'recordsAt'> {
   const view = store.pin();
-  return Object.assign(counting(view), { release: () => view.release() });
+  const borrowRecordsAt: PinnedRead['borrowRecordsAt'] = (revisions, visit) => {
+    rowsRead[rowsRead.length - 1]! += revisions.length / 2;
+    view.borrowRecordsAt(revisions, visit);
+  };
+  return Object.assign(counting(view), {
+    borrowRecordsAt,
+    locate: view.locate.bind(view),
+    release: () => view.release(),
+  });
 }
 
 beforeAll(async () => {

@@ -1,39 +1,21 @@
 /**
- * Serves range reads. A range that fits in one slice is served immediately. A larger one is read,
- * sorted and encoded in slices, interleaved with other work, from a pinned view that is safe from
- * compaction. A canceled call stops at its next slice. RangeStream sends the same slices as
- * separate messages, paced by the client.
+ * Serves ranges, range streams and read-only transactions. A single key or a current count is read
+ * immediately, and everything else runs as a {@link SlicedRead}.
  */
+import { isPointRead, measureRange, ResponseLimit, rangeResponse, readonlyTxnResponse } from '@quorate/apply';
+import { type Clock, finishSteps } from '@quorate/base';
+import type { Store } from '@quorate/mvcc';
 import {
-  isPointRead,
-  measureRange,
-  RangeScan,
-  ResponseLimit,
-  rangeResponse,
-  readonlyTxnResponse,
-  type ScanStep,
-} from '@quorate/apply';
-import { type Clock, finishSteps, type Timer } from '@quorate/base';
-import type { PinnedRead, Store } from '@quorate/mvcc';
-import {
-  encodeRangeHead,
-  encodeRangePiece,
   encodeRangeResponse,
-  encodeRangeStreamResponse,
-  encodeRangeTail,
   KeyValue,
-  KvError,
   type RangeRequest,
-  RangeRequestSortOrder,
-  RangeRequestSortTarget,
   type RangeResponse,
   type RangeStreamResponse,
   ResponseHeader,
-  Status,
   type TxnRequest,
   type TxnResponse,
 } from '@quorate/proto';
-import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
+import type { Reply, ServerCall, ServerStream } from '@quorate/rpc';
 import type { MemberMemory } from '../common/member-memory.ts';
 import { SliceQueue } from '../common/slice-queue.ts';
 import { responseTooLarge } from '../consensus/reply.ts';
@@ -41,15 +23,18 @@ import type { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import type { ExpensiveReads } from './expensive-reads.ts';
-import { readLongList } from './long-list.ts';
+import { encodeOnWorker, selectForWorker } from './long-list.ts';
+import { RangeReader, sliceLimits } from './range-reader.ts';
+import { streamRange } from './range-stream.ts';
 import { ReservedReply } from './reserved-reply.ts';
-import { WholeList } from './whole-list.ts';
+import { type ReadCall, type ReadSteps, SlicedRead } from './sliced-read.ts';
+import { readWholeList, waitForFreeMemory } from './whole-list.ts';
 
 export interface RangeServerOptions {
   readonly clock: Clock;
   readonly headers: HeaderSource;
   readonly state: () => StateMachine;
-  /** Receives the cost of reads that took more than one slice. */
+  /** Receives the cost of each range that is sent in pieces. */
   readonly expensive: Pick<ExpensiveReads, 'record'>;
   /** Workers that read large ranges. Default: the main thread reads them. */
   readonly listThreads?: ListThreads | undefined;
@@ -57,30 +42,12 @@ export interface RangeServerOptions {
   readonly memory?: MemberMemory | undefined;
 }
 
-/** The call that a read serves. Reads from within the member have neither field. */
-export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer' | 'memory' | 'onCancel'>>;
-
-/**
- * Limits for reading or sorting in one turn. A slice takes about 1 ms, and can delay each step of a
- * concurrent put by that much.
- */
-const slice = { sizeBytesMax: 256 * 1024, keysMax: 250 } as const;
-/** Limits for the first slice when workers are available to read the rest of a large range. */
-const firstSlice = { sizeBytesMax: 32 * 1024, keysMax: slice.keysMax } as const;
 /** A worker and the freed memory that malloc retains for it can take 100 MB. */
 const listThreadsFreeBytesMin = 400_000_000;
 /** Keys whose size is looked up in one turn, which takes about 0.2 ms. */
 const measuredKeysMax = 2_000;
-/** How often, and how many times, a whole list checks whether garbage has been collected for it. */
-const garbageWait = { intervalMs: 100, checksMax: 30 } as const;
 /** Time budget per turn for a read-only transaction. */
 const txnSliceMs = 4;
-/**
- * Maximum keys in a stream's first message, as in etcd, so that the first results arrive quickly.
- */
-const firstStreamedMax = 10;
-/** Total time that a stream may wait for its client before it stops delaying compaction. */
-const streamPinWaitMs = 10_000;
 
 export class RangeServer {
   readonly #options: RangeServerOptions;
@@ -96,7 +63,8 @@ export class RangeServer {
     try {
       const { headers, state } = this.#options;
       if (request.rangeEnd.length > 0 && !(request.countOnly && request.revision <= 0)) {
-        this.#scan(request, reply, call);
+        const read = new SlicedRead(state, this.#slices, call);
+        read.run(this.#list(read, request, reply), reply);
         return;
       }
       const { store } = state();
@@ -113,46 +81,14 @@ export class RangeServer {
 
   /** Serves a read-only transaction. */
   txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: ReadCall): void {
-    const { clock, headers, state } = this.#options;
-    const { store } = state();
-    const view = store.pin();
-    const limit =
-      reply instanceof ReservedReply
-        ? new ResponseLimit(reply.bytesMax + 1, (bytes) => reply.reserve(bytes, 'growing'))
-        : undefined;
-    const steps = readonlyTxnResponse(view, request, headers.prefix(), slice.keysMax, limit);
-    const step = (): void => {
-      const startedMs = clock.nowMs();
-      try {
-        this.#checkActive(store, call);
-        do {
-          const { done, value } = steps.next();
-          if (done === true) {
-            view.release();
-            if (value === undefined) throw responseTooLarge();
-            reply.encoded(value);
-            return;
-          }
-        } while (clock.nowMs() - startedMs < txnSliceMs);
-        this.#slices.add(step);
-      } catch (error) {
-        view.release();
-        reply.fail(error);
-      }
-    };
-    step();
+    const read = new SlicedRead(this.#options.state, this.#slices, call);
+    read.run(this.#txn(read, request, reply), reply);
   }
 
-  /**
-   * Streams a range in messages of bounded size. The last one carries the header, `more` and
-   * `count`. The request must have passed {@link assertStreamable}.
-   */
+  /** Streams a range, which must have passed `assertStreamable`. */
   stream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
-    try {
-      this.#stream(request, call, stream);
-    } catch (error) {
-      stream.fail(error);
-    }
+    const read = new SlicedRead(this.#options.state, this.#slices, call);
+    read.run(streamRange(read, request, stream, this.#options), stream);
   }
 
   /** Copies the record once, from the store into the response. */
@@ -171,235 +107,95 @@ export class RangeServer {
     }
   }
 
-  #scan(request: RangeRequest, reply: Reply<RangeResponse>, call: ReadCall | undefined): void {
-    const { store } = this.#options.state();
+  *#list(read: SlicedRead, request: RangeRequest, reply: Reply<RangeResponse>): ReadSteps<void> {
+    const { clock, headers, expensive } = this.#options;
     const reserved = reply instanceof ReservedReply ? reply : undefined;
     reserved?.expectPieces();
-    const { view, scan } = pinnedScan(store, request, reserved?.bytesMax);
-    const { clock, expensive, memory } = this.#options;
-    const isShortOfMemory = memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin;
-    const listThreads = isShortOfMemory ? undefined : this.#options.listThreads;
-    // The pieces of an embedded handle's list would have to be joined.
-    const isWhole = isShortOfMemory && reserved?.memory.account.isEmbedded === true;
-    const measuredBytesMax = Math.max(reserved?.bytesMax ?? 0, isWhole ? memory.idleResponseBytesMax : 0);
-    let measuring = reserved && measureRange(view, request, measuredKeysMax, measuredBytesMax);
-    /** The size of the rows, if they are to become a {@link WholeList}. */
-    let wholeBytes = 0;
-    let whole: WholeList | undefined;
-    /** How often the list has waited for memory. Undefined unless it has yet to fit. */
-    let waits: number | undefined;
-    const pieces: Buffer[] = [];
-    let bytes = 0;
-    const addPiece = (piece: Buffer): void => {
-      pieces.push(piece);
-      bytes += piece.length;
-      reserved?.reserve(bytes + scan.sorterBytes, 'growing');
-    };
-    let limits: ScanStep = listThreads === undefined ? slice : firstSlice;
-    /** When the scan went past its first slice. */
-    let sinceMs: number | undefined;
-    const fail = (error: unknown): void => {
-      view.release();
-      reply.fail(error);
-    };
-    const finish = (response = [this.#head(scan), ...pieces, encodeRangeTail(scan.summary)]): void => {
-      view.release();
-      reply.pieces(response);
-      const tookMs = clock.nowMs() - (sinceMs ?? clock.nowMs());
-      expensive.record({ request, client: call?.peer, keys: scan.summary.count, bytes, tookMs });
-    };
-    const step = (): void => {
-      try {
-        this.#checkActive(store, call);
-        if (whole !== undefined) {
-          const response = whole.step();
-          if (response === undefined) this.#slices.add(step);
-          else finish([response]);
-          return;
+    const reader = new RangeReader(read.view, request, reserved?.bytesMax);
+    const wholeBytes = reserved && (yield* this.#reserve(read, request, reserved));
+    const startedMs = clock.nowMs();
+    yield* reader.count();
+    const head = reader.head(headers.prefix());
+    const response =
+      wholeBytes === undefined
+        ? yield* this.#readSlices(read, reader, head, reserved)
+        : [yield* readWholeList(reader, head, wholeBytes)];
+    if (!Array.isArray(response)) {
+      reply.encoded(response);
+      return;
+    }
+    const bytes = response.reduce((sum, piece) => sum + piece.length, 0);
+    reply.pieces(response);
+    const tookMs = clock.nowMs() - startedMs;
+    expensive.record({ request, client: read.call?.peer, keys: reader.keyCount, bytes, tookMs });
+  }
+
+  /**
+   * Measures the response in the index, and reserves its memory. Returns the size of its rows if they
+   * must be read as a whole list.
+   */
+  *#reserve(
+    { view }: SlicedRead,
+    request: RangeRequest,
+    reserved: ReservedReply<RangeResponse>,
+  ): ReadSteps<number | undefined> {
+    const memory = reserved.memory.account.isEmbedded ? this.#scarceMemory : undefined;
+    const bytesMax = Math.max(reserved.bytesMax, memory?.idleResponseBytesMax ?? 0);
+    const rowBytes = yield* measureRange(view, request, measuredKeysMax, bytesMax);
+    const isWhole = memory !== undefined && rowBytes > sliceLimits.sizeBytesMax;
+    if (isWhole) reserved.bytesMax = bytesMax;
+    reserved.reserve(rowBytes, 'final');
+    if (!isWhole) return undefined;
+    yield* waitForFreeMemory(memory, this.#options.clock, rowBytes);
+    return rowBytes;
+  }
+
+  /** Returns the response: one buffer if one slice has all its rows, and otherwise its pieces. */
+  *#readSlices(
+    read: SlicedRead,
+    reader: RangeReader,
+    head: Buffer,
+    reserved: ReservedReply<RangeResponse> | undefined,
+  ): ReadSteps<Buffer | Buffer[]> {
+    const threads = this.#scarceMemory === undefined ? this.#options.listThreads : undefined;
+    const pieces = [head];
+    for (let bytes = 0; ; yield) {
+      const long = threads && selectForWorker(reader, read, threads);
+      const slice = long ?? reader.select();
+      reserved?.reserve(bytes + reader.sorterBytes, 'growing');
+      if (reader.isDone && bytes === 0 && long === undefined) return reader.encode(slice, head, reader.tail());
+      if (slice.sizeBytes > 0) {
+        for (const piece of long ? yield* encodeOnWorker(reader, read, threads, long) : [reader.encode(slice)]) {
+          pieces.push(piece);
+          bytes += piece.length;
         }
-        const measured = measuring?.next();
-        if (measured !== undefined && measured.done !== true) {
-          this.#slices.add(step);
-          return;
-        }
-        measuring = undefined;
-        if (measured !== undefined && isWhole && measured.value > slice.sizeBytesMax) {
-          wholeBytes = measured.value;
-          reserved.bytesMax = measuredBytesMax;
-          reserved.reserve(wholeBytes, 'final');
-          waits = 0;
-        } else if (measured !== undefined) reserved!.reserve(measured.value, 'final');
-        if (waits !== undefined && !memory!.fitsWholeResponse(wholeBytes)) {
-          if (waits++ === garbageWait.checksMax || !memory!.collectFor(wholeBytes)) throw responseTooLarge();
-          clock.after(garbageWait.intervalMs, step);
-          return;
-        }
-        waits = undefined;
-        const isRead = scan.step(limits);
-        limits = slice;
-        reserved?.reserve(bytes + scan.sorterBytes, 'growing');
-        if (isRead && pieces.length === 0 && scan.readyCount <= slice.keysMax) {
-          view.release();
-          const headerPrefix = this.#options.headers.prefix();
-          reply.encoded(encodeRangeResponse({ headerPrefix, ...scan.parts() }));
-          return;
-        }
-        if (scan.readyCount > 0) addPiece(encodeRangePiece(scan.take(slice.keysMax)));
-        if (isRead && scan.readyCount === 0) {
-          finish();
-          return;
-        }
-        sinceMs ??= clock.nowMs();
-        const { rest } = scan;
-        if (rest !== undefined && wholeBytes > 0) {
-          const head = Buffer.concat([this.#head(scan), ...pieces]);
-          whole = new WholeList(view, head, rest, encodeRangeTail(scan.summary), wholeBytes);
-          bytes = wholeBytes;
-        }
-        const isGiven =
-          rest !== undefined &&
-          listThreads !== undefined &&
-          readLongList(rest, {
-            threads: listThreads,
-            store,
-            view,
-            keysOnly: request.keysOnly,
-            soon: (next) => this.#slices.add(next),
-            checkActive: () => this.#checkActive(store, call),
-            onPiece: addPiece,
-            onEnd: finish,
-            onError: fail,
-          });
-        if (!isGiven) this.#slices.add(step);
-      } catch (error) {
-        fail(error);
+        reserved?.reserve(bytes + reader.sorterBytes, 'growing');
       }
-    };
-    step();
+      if (reader.isDone) return [...pieces, reader.tail()];
+    }
   }
 
-  #stream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
-    const { store } = this.#options.state();
-    const { memory } = call;
-    const { view, scan } = pinnedScan(store, request, memory?.account.budget.sizes.responseBytes);
-    const pin = new StreamPin(view, this.#options.clock);
-    let isFirst = true;
-    const fail = (error: unknown): void => {
-      pin.release();
-      stream.fail(error);
-    };
-    const step = (): void => {
-      if (memory === undefined || call.cancelled || memory.tryReserve(slice.sizeBytesMax)) {
-        read();
-        return;
-      }
-      pin.blocked();
-      memory.reserve(slice.sizeBytesMax, () => {
-        pin.drained();
-        read();
-      });
-    };
-    const read = (): void => {
-      try {
-        this.#checkActive(store, call);
-        const isRead = scan.step(slice);
-        const most = isFirst ? firstStreamedMax : slice.keysMax;
-        if (isRead && scan.readyCount <= most) {
-          pin.release();
-          const last = Buffer.concat([this.#head(scan), encodeRangePiece(scan.take()), encodeRangeTail(scan.summary)]);
-          stream.sendEncoded(encodeRangeStreamResponse(last));
-          stream.end();
-          return;
-        }
-        isFirst &&= scan.readyCount === 0;
-        const piece = scan.readyCount === 0 ? undefined : encodeRangePiece(scan.take(most));
-        if (piece === undefined || stream.sendEncoded(encodeRangeStreamResponse(piece))) this.#slices.add(step);
-        else pin.blocked();
-      } catch (error) {
-        fail(error);
-      }
-    };
-    call.onCancel(() => {
-      pin.release();
-      memory?.release();
-    });
-    stream.onDrain(() => {
-      pin.drained();
-      this.#slices.add(step);
-    });
-    step();
+  *#txn({ view }: SlicedRead, request: TxnRequest, reply: Reply<TxnResponse>): ReadSteps<void> {
+    const { clock, headers } = this.#options;
+    const limit =
+      reply instanceof ReservedReply
+        ? new ResponseLimit(reply.bytesMax + 1, (bytes) => reply.reserve(bytes, 'growing'))
+        : undefined;
+    const steps = readonlyTxnResponse(view, request, headers.prefix(), sliceLimits.keysMax, limit);
+    let startedMs = clock.nowMs();
+    let step = steps.next();
+    for (; step.done !== true; step = steps.next()) {
+      if (clock.nowMs() - startedMs < txnSliceMs) continue;
+      yield;
+      startedMs = clock.nowMs();
+    }
+    if (step.value === undefined) throw responseTooLarge();
+    reply.encoded(step.value);
   }
 
-  /** Throws KvError if the call was canceled, or the member stopped or installed a snapshot. */
-  #checkActive(store: Store, call: ReadCall | undefined): void {
-    if (call?.cancelled === true) throw new KvError('requestCanceled');
-    if (this.#options.state().store !== store) throw new KvError('leaderChanged');
-  }
-
-  #head(scan: RangeScan): Buffer {
-    return encodeRangeHead({ headerPrefix: this.#options.headers.prefix(), revision: scan.revision });
-  }
-}
-
-/**
- * Accepts the orders that etcd equates with that of its index; another target without an order
- * means ascending, as in a range. Throws StatusError.
- */
-export function assertStreamable(request: RangeRequest): void {
-  const { sortOrder, sortTarget, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
-  const isByKey = sortOrder === RangeRequestSortOrder.ASCEND && sortTarget === RangeRequestSortTarget.KEY;
-  if (sortOrder !== RangeRequestSortOrder.NONE && !isByKey) {
-    throw new StatusError(Status.UNIMPLEMENTED, 'RangeStream does not support custom sort orders');
-  }
-  if (minModRevision !== 0 || maxModRevision !== 0 || minCreateRevision !== 0 || maxCreateRevision !== 0) {
-    throw new StatusError(Status.UNIMPLEMENTED, 'RangeStream does not support revision filters');
-  }
-}
-
-/** Throws KvError for an invalid request, leaving nothing pinned. */
-function pinnedScan(
-  store: Store,
-  request: RangeRequest,
-  responseBytesMax?: number,
-): { readonly view: PinnedRead; readonly scan: RangeScan } {
-  const view = store.pin();
-  try {
-    return { view, scan: new RangeScan(view, request, responseBytesMax) };
-  } catch (error) {
-    view.release();
-    throw error;
-  }
-}
-
-/** Releases the pin of a stream whose client is too slow, which could otherwise fill the quota. */
-class StreamPin {
-  readonly #view: PinnedRead;
-  readonly #clock: Clock;
-  #remainingMs = streamPinWaitMs;
-  #wait: { readonly sinceMs: number; readonly timer: Timer } | undefined;
-
-  constructor(view: PinnedRead, clock: Clock) {
-    this.#view = view;
-    this.#clock = clock;
-  }
-
-  blocked(): void {
-    if (this.#remainingMs === 0) return;
-    this.#wait = { sinceMs: this.#clock.nowMs(), timer: this.#clock.after(this.#remainingMs, () => this.release()) };
-  }
-
-  drained(): void {
-    if (this.#wait === undefined) return;
-    this.#wait.timer.cancel();
-    this.#remainingMs -= this.#clock.nowMs() - this.#wait.sinceMs;
-    this.#wait = undefined;
-    if (this.#remainingMs <= 0) this.release();
-  }
-
-  release(): void {
-    this.#wait?.timer.cancel();
-    this.#wait = undefined;
-    this.#remainingMs = 0;
-    this.#view.release();
+  /** The member's memory, if too little of it is free for workers or for joining pieces. */
+  get #scarceMemory(): MemberMemory | undefined {
+    const { memory } = this.#options;
+    return memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin ? memory : undefined;
   }
 }

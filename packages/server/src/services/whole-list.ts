@@ -1,14 +1,15 @@
 /**
- * Builds a large range response in one buffer, for a caller that needs it in one piece. Each row is
- * copied once, from the store, so the response takes its own size and leaves no garbage.
+ * Builds a large range response in one buffer, for an embedded handle that is short of memory.
+ * Joining pieces would take twice the size of the response.
  */
-import type { PinnedRead, RangeRest } from '@quorate/mvcc';
-import { sizeRangeRowHead, writeRangeRowHead } from '@quorate/proto';
+import type { Clock, Steps } from '@quorate/base';
+import type { MemberMemory } from '../common/member-memory.ts';
+import { responseTooLarge } from '../consensus/reply.ts';
+import { encodedBytesMax, type RangeReader } from './range-reader.ts';
+import type { ReadSteps } from './sliced-read.ts';
 
 /** Free space in front of a whole list, in which the relay to another thread writes its header. */
 const headroomBytes = 32;
-/** `measureRange` allows four bytes for the tag and length of a row. Rows from this size on need more. */
-const longRowBytes = 2 ** 21;
 /**
  * A list of at least `largeBytes` gets a buffer of at least `mappedBytes`, whose unused end takes no
  * memory. glibc returns a block of that size to the kernel when it is freed, and V8 starts a collection
@@ -16,42 +17,28 @@ const longRowBytes = 2 ** 21;
  */
 const largeBytes = 8 * 1024 * 1024;
 const mappedBytes = 33 * 1024 * 1024;
-const slice = { sizeBytesMax: 256 * 1024, keysMax: 250 } as const;
+/** How often, and how many times, a list checks whether garbage has been collected for it. */
+const garbageWait = { intervalMs: 100, checksMax: 30 } as const;
 
-export class WholeList {
-  readonly #view: PinnedRead;
-  readonly #tail: Buffer;
-  readonly #bytes: Buffer;
-  #end = headroomBytes;
-  #rest: RangeRest | undefined;
-
-  /** The list consists of `head`, the rows of `rest`, and `tail`. `rowBytes` is from `measureRange`. */
-  constructor(view: PinnedRead, head: Buffer, rest: RangeRest, tail: Buffer, rowBytes: number) {
-    this.#view = view;
-    this.#rest = rest;
-    this.#tail = tail;
-    const longRowsMax = Math.ceil(rowBytes / longRowBytes);
-    const sizeBytes = headroomBytes + head.length + rowBytes + 2 * longRowsMax + tail.length;
-    this.#bytes = Buffer.alloc(sizeBytes < largeBytes ? sizeBytes : Math.max(sizeBytes, mappedBytes));
-    this.#append(head);
+/** Waits until `rowBytes` fit in the memory that is measured as free. Throws StatusError otherwise. */
+export function* waitForFreeMemory(memory: MemberMemory, clock: Clock, rowBytes: number): ReadSteps<void> {
+  for (let checks = 0; !memory.fitsWholeResponse(rowBytes); checks++) {
+    if (checks === garbageWait.checksMax || !memory.collectFor(rowBytes)) throw responseTooLarge();
+    yield (resume) => clock.after(garbageWait.intervalMs, resume);
   }
+}
 
-  /** Reads one slice, and returns the response after the last. Throws CorruptionError. */
-  step(): Buffer | undefined {
-    const { revisions, rest } = this.#view.locate(this.#rest!, slice);
-    this.#rest = rest;
-    this.#view.borrowRecordsAt(revisions, (record) => {
-      writeRangeRowHead(this.#bytes, this.#end, record.length);
-      this.#end += sizeRangeRowHead(record.length);
-      this.#append(record);
-    });
-    if (rest !== undefined) return undefined;
-    this.#append(this.#tail);
-    return this.#bytes.subarray(headroomBytes, this.#end);
+/** Returns the response for a counted range. `rowBytes` is from `measureRange`. */
+export function* readWholeList(reader: RangeReader, head: Buffer, rowBytes: number): Steps<Buffer> {
+  const tail = reader.tail();
+  const sizeBytes = headroomBytes + head.length + encodedBytesMax(rowBytes) + tail.length;
+  const target = Buffer.alloc(sizeBytes < largeBytes ? sizeBytes : Math.max(sizeBytes, mappedBytes));
+  target.set(head, headroomBytes);
+  let end = headroomBytes + head.length;
+  for (; ; yield) {
+    end = reader.encodeInto(reader.select(), target, end);
+    if (reader.isDone) break;
   }
-
-  #append(bytes: Buffer): void {
-    this.#bytes.set(bytes, this.#end);
-    this.#end += bytes.length;
-  }
+  target.set(tail, end);
+  return target.subarray(headroomBytes, end + tail.length);
 }
