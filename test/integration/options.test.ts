@@ -28,7 +28,7 @@ const numbers: Readonly<Record<string, number>> = {
 
 const notNumbers = new Set(
   `data signal retry endpoint requireLeader prefix fromKey end sortBy order serializable keysOnly countOnly lease prevKv
-  ignoreValue ignoreLease physical compare success failure id keys onProblem noPut noDelete progressNotify
+  start reverse ignoreValue ignoreLease physical compare success failure id keys onProblem noPut noDelete progressNotify
   createdNotify fragment shouldResume after onInvalid exact parse onChange isolation prefetch linearizable isLearner
   endpoints tls username password token logger clock random transport ca cert key skipVerify serverName
   dataDir shared inMemory name cluster tuning exactlyOnce localReads thread meter onFatal autoCompaction autoDefrag mode waitForSpare
@@ -42,8 +42,9 @@ const notNumbers = new Set(
   ),
 );
 
-/** These reject an unset value, whose default would select localhost or drop a condition. */
-const rejectsUnset = /^(new Client: endpoints|json\.(put|save|putAll|delete): ifRevision)$/;
+/** These reject an unset value, whose default would select localhost, drop a condition or delete more keys. */
+const rejectsUnset =
+  /^(new Client: endpoints|json\.(put|save|putAll|delete): ifRevision|json\.deletePrefix: (start|end))$/;
 /** These have always required a real number. */
 const rejectsStrings =
   /^((json|atomic)\.\w+: ttl|json\.(put|save|putAll|delete): ifRevision|open: timeoutMs|simulate: .*)$/;

@@ -27,6 +27,7 @@ export {
 export type { AsyncReader } from './common/mailbox.ts';
 export type { Limits } from './common/time-limits.ts';
 export type { CallTraceEvent, LockTraceEvent, TraceEvent } from './common/tracing.ts';
+export type { KeyBounds } from './kv/key-span.ts';
 export { Kv } from './kv/kv.ts';
 export type { DeleteOptions, GetOptions, KeyRange, PutOptions, SortOrder, SortTarget } from './kv/ranges.ts';
 export { type CompareOperator, compare, op, type Transaction } from './kv/txn.ts';
@@ -62,16 +63,11 @@ export {
 export { LiveMap, type LiveMapOptions, type MapChange } from './values/live-map.ts';
 export type { StandardSchema } from './values/standard-schema.ts';
 export { InvalidValueError, type ValueCodec } from './values/value-codec.ts';
+export type { CountOptions, DeletePrefixOptions, PagesOptions, ScanOptions } from './values/value-ranges.ts';
 export { type ClosableSpace, ValueSpace } from './values/value-space.ts';
 export type { Change, UpdateOptions } from './values/value-updates.ts';
 export { type ValueChange, ValueWatcher, type ValueWatchOptions } from './values/value-watcher.ts';
-export {
-  type Entry,
-  type IfRevision,
-  type PagesOptions,
-  type PutValueOptions,
-  type ScanOptions,
-  Values,
-} from './values/values.ts';
+export type { IfRevision, PutValueOptions } from './values/value-writes.ts';
+export { type Entry, Values } from './values/values.ts';
 export { type MockWatcherMembers, mockWatcher } from './watches/mock-watcher.ts';
 export type { Watcher, WatchOptions, WatchUpdate } from './watches/watch.ts';

@@ -34,6 +34,7 @@ export { retryDelayMs } from './common/retry-delay.ts';
 export { randomFraction, replaceSystem, type System, system, systemClock, systemRandom } from './common/system.ts';
 export { checkDelay, limitNames, shutdownLimitNames, within } from './common/time-limits.ts';
 export { type TraceChannel, trace, traceSync } from './common/tracing.ts';
+export { spanOf } from './kv/key-span.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './kv/ranges.ts';
 export { interceptTxnsWith, type TxnInterceptor } from './kv/txn-interceptors.ts';
 export { lingerMs } from './locks/lock-lease.ts';
@@ -43,7 +44,7 @@ export type { Contender } from './locks/session.ts';
 export { cleanupWaitMs } from './locks/with-lock.ts';
 export { KeyServices, Services } from './services.ts';
 export { type KeyCopy, LiveRange } from './space/live-range.ts';
-export { pagesOf } from './space/mirror.ts';
+export { pagesOf } from './space/pages.ts';
 export { isCompacted, type RangeConsumer, RangeFollower, syncPollMs } from './space/range-follower.ts';
 export { type BatchedTxnResult, TxnBatcher } from './space/txn-batcher.ts';
 export type {

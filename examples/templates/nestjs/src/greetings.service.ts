@@ -1,6 +1,6 @@
 import { setTimeout } from 'node:timers/promises';
 import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
-import { Quorate } from 'quorate';
+import type { Quorate } from 'quorate';
 import { type Job, Queue } from 'quorate/queue';
 import { schedule } from 'quorate/scheduler';
 
@@ -40,6 +40,6 @@ export class GreetingsService implements OnApplicationBootstrap, OnModuleDestroy
   }
 
   private async summarize(): Promise<void> {
-    await this.db.text.put('summary', `${(await this.db.text.map('greeting/')).size} sent`);
+    await this.db.text.put('summary', `${await this.db.text.count('greeting/')} sent`);
   }
 }

@@ -22,7 +22,7 @@ export function runJobs(db: Quorate): Jobs {
     console.log(`greeted ${name}`);
   });
   const summary = schedule(db, 'summary', { cron: '*/5 * * * * *' }, async () => {
-    await db.text.put('summary', `${(await db.text.map('greeting/')).size} sent`);
+    await db.text.put('summary', `${await db.text.count('greeting/')} sent`);
   });
   return { close: () => Promise.all([worker.close(), summary.close()]) };
 }

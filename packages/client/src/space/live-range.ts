@@ -4,7 +4,8 @@
 import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
-import { pagesOf } from './mirror.ts';
+import { spanOf } from '../kv/key-span.ts';
+import { pagesOf } from './pages.ts';
 import { RangeFollower, type RangeFollowerOptions } from './range-follower.ts';
 import type { Space } from './space.ts';
 
@@ -36,9 +37,10 @@ export class LiveRange extends RangeFollower {
 
   async #readPages(call: CallOptions): Promise<ResponseHeader> {
     const { prefix, end } = this.#options;
+    const span = end === undefined ? spanOf(prefix) : { key: prefix, rangeEnd: end };
     const gone = new Set(this.#revisions.keys());
     let first: ResponseHeader | undefined;
-    for await (const { kvs, header } of pagesOf(this.#space, { prefix, end, revision: 0, pageKeys }, call)) {
+    for await (const { kvs, header } of pagesOf(this.#space, { span, revision: 0, pageKeys }, call)) {
       if (first === undefined && this.detectReplacedStore(header))
         for (const key of this.#revisions.keys()) this.#revisions.set(key, 0);
       first ??= header;

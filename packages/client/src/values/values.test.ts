@@ -4,7 +4,8 @@ import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import type { MapChange } from './live-map.ts';
 import { bytesCodec, type InvalidValueError, jsonCodec, textCodec } from './value-codec.ts';
-import { type ScanOptions, Values } from './values.ts';
+import type { ScanOptions } from './value-ranges.ts';
+import { Values } from './values.ts';
 
 interface User {
   readonly name: string;

@@ -2,26 +2,47 @@
  * Typed access to values (`text`, `json`, `bytes`), with TTLs, conditional writes, atomic updates,
  * scans and watches.
  */
-import { inspect } from 'node:util';
-import type { Compare, KeyValue, RangeResponse } from '@quorate/proto';
+import type { KeyValue, RangeResponse } from '@quorate/proto';
 import { type CallOptions, callNames } from '../calls/call-options.ts';
-import { checkTtl, checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
+import { checkTtl, checkValueTtl } from '../calls/ttl-leases.ts';
 import { valuesOnly } from '../calls/values-only.ts';
-import { type Bytes, copyByteFields, copyBytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyBytes } from '../common/bytes.ts';
 import { checkArgumentCount, noOptions, type OptionTable, parseStrictOptions } from '../common/check-options.ts';
 import { eagerGenerator } from '../common/eager-generator.ts';
-import { callListener } from '../common/listener.ts';
 import { limitNames } from '../common/time-limits.ts';
-import type { PutOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
-import { type MirrorOptions, pagesOf } from '../space/mirror.ts';
 import type { Space } from '../space/space.ts';
+import { MultiKeyReader, parseKeys } from './get-many.ts';
 import { LiveMap, type LiveMapOptions } from './live-map.ts';
 import { putMany } from './put-many.ts';
 import { type StandardSchema, toParser } from './standard-schema.ts';
 import { bytesCodec, jsonCodec, readValue, type ValueCodec } from './value-codec.ts';
+import {
+  type CountOptions,
+  countKeys,
+  type DeletePrefixOptions,
+  deleteKeys,
+  inPages,
+  type PagesOptions,
+  parseListing,
+  readMap,
+  type ScanOptions,
+  scanEntries,
+  scanKeys,
+  scanNames,
+} from './value-ranges.ts';
 import { type Change, type UpdateOptions, ValueUpdates } from './value-updates.ts';
 import { ValueWatcher, type ValueWatchOptions } from './value-watcher.ts';
+import {
+  createNames,
+  deleteNames,
+  type IfRevision,
+  keepValue,
+  type PutValueOptions,
+  parseConditional,
+  saveNames,
+  writeValue,
+} from './value-writes.ts';
 
 /** A value and its revision. */
 export interface Entry<Value> {
@@ -31,70 +52,12 @@ export interface Entry<Value> {
   readonly revision: number;
 }
 
-/** The condition of a compare-and-swap. */
-export interface IfRevision {
-  /**
-   * Applies the change only if this is the key's mod revision, as returned by {@link Values.entry}.
-   * 0 requires that the key does not exist.
-   */
-  readonly ifRevision: number;
-}
-
-/** Options for writing a value. */
-export interface PutValueOptions extends CallOptions {
-  /**
-   * Time to live in seconds: the key expires unless it is overwritten. A put without `ttl` makes
-   * the key permanent. The effective minimum is 2 (1.5 election timeouts). Many keys that expire at
-   * about the same time share leases, and may expire up to 5% late.
-   *
-   * As in etcd, the TTL does not count downtime, and restarts after a leader change or a restart of
-   * a single-member cluster. If the exact time matters, as for a login code, use a `Cache`.
-   */
-  readonly ttl?: number;
-}
-
-/** Options of {@link Values.scan} and {@link Values.map}. */
-export interface ScanOptions extends CallOptions, Pick<MirrorOptions, 'pageKeys'> {
-  /** Revision to read at. Default: 0, the current revision. */
-  readonly revision?: number;
-  /** Returns only keys after this one, such as the last key of the previous page. */
-  readonly after?: Bytes | undefined;
-  /** Maximum number of keys. Default: 0, for no limit. */
-  readonly limit?: number;
-  /**
-   * Called with the error for a value that cannot be decoded, which is then skipped. Default: the
-   * scan fails with that error.
-   */
-  readonly onInvalid?: ((error: unknown) => void) | undefined;
-}
-
-/** Options of {@link Values.pages}. */
-export interface PagesOptions extends Omit<ScanOptions, 'pageKeys'> {
-  /** Number of keys per page. Default: 1,000. */
-  readonly limit?: number;
-}
-
-/** A put, and the comparisons that must hold for it. */
-interface Put {
-  readonly key: Bytes;
-  readonly value: Bytes;
-  readonly options: PutOptions;
-  readonly conditions: readonly Compare[];
-}
-
-/** Stands for the value of a write that changes only the TTL. */
-const keepValue = Symbol('keep the value');
-
 /** Like JSON.parse, a JSON update needs no type argument: `(count = 0) => count + 1`. */
 // biome-ignore lint/suspicious/noExplicitAny: a parameter of type unknown would need a cast.
 type Unchecked<Base> = unknown extends Base ? any : Base;
 
 const ttlAttemptsMax = 3;
 
-const deleteNames: OptionTable<CallOptions & IfRevision> = { ...callNames, ifRevision: 'verbatim' };
-const saveNames: OptionTable<PutValueOptions & IfRevision> = { ...deleteNames, ttl: true };
-/** `create` and `touch` set their own conditions, and accept an unset `ifRevision`. */
-const createNames: typeof saveNames = { ...saveNames, ifRevision: 'number' };
 const updateNames: OptionTable<UpdateOptions> = { ...limitNames, ttl: true };
 const watchNames: OptionTable<ValueWatchOptions> = {
   exact: 'flag',
@@ -110,14 +73,6 @@ const followNames: OptionTable<LiveMapOptions<unknown>> = {
   onInvalid: true,
   onProblem: true,
   signal: 'signal',
-};
-const scanNames: OptionTable<ScanOptions> = {
-  ...callNames,
-  revision: 'number',
-  pageKeys: 'number',
-  after: true,
-  limit: 'number',
-  onInvalid: true,
 };
 
 /**
@@ -135,6 +90,7 @@ export class Values<Base> {
   readonly #space: Space;
   readonly #codec: ValueCodec<Base>;
   readonly #updates: ValueUpdates<Base>;
+  readonly #manyKeys: MultiKeyReader;
   /** Continues {@link get}, which would allocate three times as much as an async function. */
   readonly #firstValue = ({ kvs }: RangeResponse): Base | undefined => kvs[0] && this.#read(kvs[0]);
 
@@ -143,6 +99,7 @@ export class Values<Base> {
     this.#space = space;
     this.#codec = codec;
     this.#updates = new ValueUpdates(space, codec);
+    this.#manyKeys = new MultiKeyReader(space);
   }
 
   /** Returns the value of a key, or undefined if it does not exist. */
@@ -163,6 +120,25 @@ export class Values<Base> {
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  /**
+   * Returns the values of any number of keys, in their order and at one revision. The value of a
+   * key that does not exist is undefined.
+   *
+   * @example
+   * ```ts
+   * const [ann, bob] = await client.json.getMany<User>(['user/1', 'user/2']);
+   * ```
+   */
+  async getMany<Value extends Base = Base>(
+    keys: Iterable<Bytes> & object,
+    call: CallOptions = noOptions,
+    ...extra: never[]
+  ): Promise<(Value | undefined)[]> {
+    checkArgumentCount('getMany(keys, options)', extra);
+    const parsed = parseStrictOptions('getMany', call, callNames);
+    return await this.#manyKeys.read(parseKeys(keys), (kv) => this.#read<Value>(kv), parsed);
   }
 
   /**
@@ -243,7 +219,7 @@ export class Values<Base> {
   ): Promise<number | undefined> {
     checkArgumentCount('save(key, value, options)', extra);
     const parsed = parseConditional('put', options, saveNames);
-    return this.#write(key, this.#codec.encode(value), parsed);
+    return writeValue(this.#space, key, this.#codec.encode(value), parsed);
   }
 
   /**
@@ -269,7 +245,7 @@ export class Values<Base> {
       [copyBytes(key), this.#codec === jsonCodec ? value : (copyBytes(value as Bytes) as Value)] as const;
     await putMany(isComplete ? Array.from(entries, copy) : entries, ([key, value], holds) => {
       const encoded = this.#codec.encode(value);
-      const written = this.#write(key, encoded, parsed);
+      const written = writeValue(this.#space, key, encoded, parsed);
       // An invalid key or value has no size, and fails the write.
       holds((key?.length ?? 0) + (encoded?.length ?? 0));
       return written;
@@ -310,7 +286,7 @@ export class Values<Base> {
     checkArgumentCount('touch(key, options)', extra);
     const parsed = parseStrictOptions('put', options ?? noOptions, createNames);
     checkTtl(parsed.ttl);
-    return (await this.#write(key, keepValue, parsed, compare.version(key, '>', 0))) !== undefined;
+    return (await writeValue(this.#space, key, keepValue, parsed, compare.version(key, '>', 0))) !== undefined;
   }
 
   /**
@@ -325,7 +301,10 @@ export class Values<Base> {
   ): Promise<boolean> {
     checkArgumentCount('create(key, value, options)', extra);
     const parsed = parseStrictOptions('put', options, createNames);
-    return (await this.#write(key, this.#codec.encode(value), parsed, compare.version(key, '=', 0))) !== undefined;
+    return (
+      (await writeValue(this.#space, key, this.#codec.encode(value), parsed, compare.version(key, '=', 0))) !==
+      undefined
+    );
   }
 
   /** Deletes a key, conditionally if `ifRevision` is set. Returns whether it was deleted. */
@@ -341,13 +320,42 @@ export class Values<Base> {
     return (await this.#space.kv.txn({ compare: isSame, success: [op.delete(key)] }, call)).succeeded;
   }
 
-  /** Reads all keys under `prefix` into a Map, at one revision. */
+  /**
+   * Atomically deletes the keys under `prefix`, or those in `[start, end)`, and returns their
+   * number. Rejects an empty prefix, and a bound that is present but undefined.
+   *
+   * @example
+   * ```ts
+   * const deleted = await client.json.deletePrefix('event/', { end: 'event/2026-01-01' });
+   * ```
+   */
+  async deletePrefix(prefix: Bytes, options: DeletePrefixOptions = noOptions, ...extra: never[]): Promise<number> {
+    checkArgumentCount('deletePrefix(prefix, options)', extra);
+    return await deleteKeys(this.#space, prefix, options);
+  }
+
+  /** Returns the number of keys under `prefix`, or of those in `[start, end)`. */
+  async count(prefix: Bytes, options: CountOptions = noOptions, ...extra: never[]): Promise<number> {
+    checkArgumentCount('count(prefix, options)', extra);
+    return await countKeys(this.#space, prefix, options);
+  }
+
+  /**
+   * Reads the keys under `prefix` into a Map, in key order and at one revision.
+   *
+   * @example
+   * ```ts
+   * const newest = await client.json.map('event/', { reverse: true, limit: 10 });
+   * ```
+   */
   async map<Value extends Base = Base>(
     prefix: Bytes,
     options: ScanOptions = {},
     ...extra: never[]
   ): Promise<Map<string, Value>> {
     checkArgumentCount('map(prefix, options)', extra);
+    if (this.scan === builtInScan)
+      return await readMap(this.#space, this.#codec as ValueCodec<Value>, parseListing('scan', prefix, options));
     const found = new Map<string, Value>();
     for await (const [key, value] of this.scan<Value>(prefix, options)) found.set(key, value);
     return found;
@@ -364,35 +372,20 @@ export class Values<Base> {
   ): AsyncGenerator<[string, Value], void, undefined> {
     return eagerGenerator(() => {
       checkArgumentCount('scan(prefix, options)', extra);
-      return this.#scan(copyBytes(prefix), copyByteFields(parseStrictOptions('scan', options, scanNames)));
+      return scanEntries(this.#space, this.#codec as ValueCodec<Value>, parseListing('scan', prefix, options));
     });
   }
 
-  async *#scan<Value extends Base>(
+  /** Iterates over the keys under `prefix` like {@link scan}, without transferring their values. */
+  keys(
     prefix: Bytes,
-    options: ScanOptions,
-  ): AsyncGenerator<[string, Value], void, undefined> {
-    const { revision = 0, pageKeys = 1_000, after = '', limit = 0, onInvalid, ...call } = options;
-    const range = { prefix: toBuffer(prefix), revision, pageKeys, after: toBuffer(after, 'after'), limit };
-    // A caller that passes only the suffix of a key would get the first page forever.
-    if (range.after.length > 0 && range.after.compare(range.prefix) < 0)
-      throw new TypeError(`after must be a full key that starts with ${inspect(String(range.prefix))}`);
-    if (!(Number.isInteger(limit) && limit >= 0) && limit !== Number.POSITIVE_INFINITY)
-      throw new TypeError(`limit must be a non-negative integer, not ${inspect(limit)}`);
-    for await (const { kvs } of pagesOf(this.#space, range, call)) {
-      for (const kv of kvs) {
-        call.signal?.throwIfAborted();
-        let value: Value;
-        try {
-          value = this.#read<Value>(kv);
-        } catch (error) {
-          if (onInvalid === undefined) throw error;
-          callListener(onInvalid, error);
-          continue;
-        }
-        yield [kv.key.toString(), value];
-      }
-    }
+    options: Omit<ScanOptions, 'onInvalid'> = noOptions,
+    ...extra: never[]
+  ): AsyncGenerator<string, void, undefined> {
+    return eagerGenerator(() => {
+      checkArgumentCount('keys(prefix, options)', extra);
+      return scanKeys(this.#space, parseListing('keys', prefix, options));
+    });
   }
 
   /**
@@ -469,81 +462,10 @@ export class Values<Base> {
     return LiveMap.open(this.#space, { ...rest, prefix: copyBytes(prefix), read });
   }
 
-  /**
-   * Puts a key if all conditions hold. Returns the revision of the write, or undefined. With fewer
-   * async functions here and in `put`, an embedded write would resolve before a `LiveMap` has it.
-   */
-  async #write(
-    key: Bytes,
-    value: Bytes | typeof keepValue,
-    options: PutValueOptions & Partial<IfRevision>,
-    ...conditions: Compare[]
-  ): Promise<number | undefined> {
-    const { ttl, ifRevision } = options;
-    if (ifRevision !== undefined) conditions.push(compare.modRevision(key, '=', ifRevision));
-    const put: Put =
-      value === keepValue
-        ? { key, value: '', options: { ignoreValue: true }, conditions }
-        : { key, value, options: noOptions, conditions };
-    const call = callOptionsOf(options);
-    return ttl === undefined ? this.#send(put, call) : this.#sendWithTtl(copyByteFields(put), ttl, call);
-  }
-
-  async #sendWithTtl(put: Put, ttl: number, call: CallOptions): Promise<number | undefined> {
-    checkValueTtl(ttl);
-    let revision: number | undefined;
-    await withTtlLeases(this.#space, { ttls: [ttl], keys: [put.key] }, call, async (leases) => {
-      revision = await this.#send({ ...put, options: { ...put.options, lease: leases.get(ttl)! } }, call);
-      // A retry's condition may have failed on its own first attempt, whose key needs the lease.
-      return revision !== undefined || call.retry === 'always';
-    });
-    return revision;
-  }
-
-  #send({ key, value, options, conditions }: Put, call: CallOptions): Promise<number | undefined> {
-    const { kv } = this.#space;
-    if (conditions.length === 0) return kv.put(key, value, options, call).then(({ header }) => header.revision);
-    const txn = { compare: conditions, success: [op.put(key, value, options)] };
-    return kv.txn(txn, call).then(({ succeeded, header }) => (succeeded ? header.revision : undefined));
-  }
-
   #read<Value extends Base>(kv: KeyValue): Value {
     return readValue(this.#codec, kv) as Value;
   }
 }
 
-/** Returns the options of a write that concern its call. */
-function callOptionsOf(options: PutValueOptions & Partial<IfRevision>): CallOptions {
-  if (options === noOptions) return noOptions;
-  const { ttl: _ttl, ifRevision: _ifRevision, ...call } = options;
-  return call;
-}
-
-async function* inPages<Value>(
-  entries: AsyncIterable<[string, Value]>,
-  pageKeys: number,
-): AsyncGenerator<Map<string, Value>, void, undefined> {
-  let page = new Map<string, Value>();
-  for await (const [key, value] of entries) {
-    page.set(key, value);
-    if (page.size < pageKeys) continue;
-    yield page;
-    page = new Map();
-  }
-  if (page.size > 0) yield page;
-}
-
-/**
- * Parses the options of a write that may be conditional. An explicitly unset `ifRevision`, such as
- * from a missing HTTP header, is rejected so that the write does not become unconditional.
- */
-function parseConditional<Options extends Partial<IfRevision>>(
-  what: string,
-  given: Options,
-  names: typeof deleteNames,
-): Options {
-  const options = parseStrictOptions(what, given, names);
-  const { ifRevision } = options;
-  if (!('ifRevision' in options) || (Number.isSafeInteger(ifRevision) && ifRevision! >= 0)) return options;
-  throw new TypeError(`ifRevision must be the revision of an entry, or omitted, not ${inspect(ifRevision)}`);
-}
+/** If a subclass or a mock replaces `scan`, `map` returns the entries of the replacement. */
+const builtInScan: unknown = Values.prototype.scan;

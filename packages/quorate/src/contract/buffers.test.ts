@@ -151,6 +151,11 @@ const cases: Record<Method, Case> & Record<`${Method} ${string}`, Case> = {
       .then(Boolean),
   'Values.delete': ({ db, key }) => db.bytes.delete(key('a')),
   'Values.map': ({ db, key, prefix }) => db.bytes.map(prefix, { after: key('a') }),
+  'Values.getMany': ({ db, key }) => db.bytes.getMany(Array.from({ length: 130 }, () => key('a'))),
+  'Values.count': ({ db, key, prefix }) => db.bytes.count(prefix, { start: key('a'), end: key('c') }),
+  'Values.deletePrefix': ({ db, key, prefix }) => db.bytes.deletePrefix(prefix, { start: key('a'), end: key('b') }),
+  'Values.keys': ({ db, key, prefix, overwrite }) =>
+    first(overwrite(db.bytes.keys(prefix, { start: key('a'), end: key('b'), reverse: true }))),
   'Values.scan': ({ db, key, overwrite }) => first(overwrite(db.bytes.scan(key('a')))),
   'Values.pages': ({ db, key, overwrite }) => first(overwrite(db.bytes.pages(key('a')))),
   'Values.watch': ({ db, key, startRevision }) => first(db.bytes.watch(key('a'), { startRevision })),

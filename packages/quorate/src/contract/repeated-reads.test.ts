@@ -66,6 +66,7 @@ describe.each(kinds)('%s', (kind) => {
     ['a put of an empty value', (key) => db.text.put(key, ''), ''],
     ['a delete', (key) => db.text.delete(key), undefined],
     ['a prefix delete', (key) => db.kv.delete(key.slice(0, -1), { prefix: true }), undefined],
+    ['a deletePrefix', (key) => db.text.deletePrefix(key.slice(0, -1), { start: key }), undefined],
     ['a success branch', (key) => db.kv.txn({ compare: always, success: [op.put(key, 'new')] }), 'new'],
     ['a failure branch', (key) => db.kv.txn({ compare: never, failure: [op.delete(key)] }), undefined],
     ['a nested transaction', (key) => db.kv.txn({ success: [op.txn({ success: [op.put(key, 'new')] })] }), 'new'],

@@ -37,6 +37,7 @@ import {
   parseStrictOptions,
   putMany,
   readValue,
+  spanOf,
   valuesOnly,
   warnOfMilliseconds,
   within,
@@ -309,7 +310,7 @@ export class SessionRecords {
   }
 
   async *#scan(): AsyncGenerator<KeyValue, void, undefined> {
-    for await (const { kvs } of pagesOf(this.#db, { prefix: Buffer.from(prefix), revision: 0, pageKeys }, this.#call))
+    for await (const { kvs } of pagesOf(this.#db, { span: spanOf(prefix), revision: 0, pageKeys }, this.#call))
       yield* kvs.filter((stored) => this.#isLive(stored));
   }
 

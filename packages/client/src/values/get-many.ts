@@ -1,0 +1,118 @@
+/**
+ * Reads any number of keys at one revision, in read-only transactions. The first transaction
+ * determines the revision, and the others read at it. See docs/internals/typed-ranges.md.
+ */
+import type { Timer } from '@quorate/base';
+import { type KeyValue, KvError, RangeRequest, RequestOp, type TxnResponse } from '@quorate/proto';
+import type { CallOptions } from '../calls/call-options.ts';
+import { valuesOnly } from '../calls/values-only.ts';
+import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { isTooLarge } from '../common/error-kinds.ts';
+import { BuiltTransaction } from '../kv/txn.ts';
+import { isCompacted } from '../space/range-follower.ts';
+import { holdRevision } from '../space/revision-hold.ts';
+import type { Space } from '../space/space.ts';
+
+/** The default of `--max-txn-ops`. */
+const txnOpsDefault = 128;
+/** Concurrent transactions of one read. */
+const inFlightMax = 4;
+/** A read starts over if its revision is compacted. The last attempt rejects with `compacted`. */
+const attemptsMax = 5;
+
+/** Returns copies of the keys. Throws TypeError unless they are a collection of strings or bytes. */
+export function parseKeys(keys: Iterable<Bytes>): Buffer[] {
+  // A single key is iterable too.
+  if (typeof keys === 'string' || ArrayBuffer.isView(keys) || typeof keys?.[Symbol.iterator] !== 'function')
+    throw new TypeError('getMany takes an array of keys');
+  return [...keys].map((key) => toBuffer(copyBytes(key)));
+}
+
+export class MultiKeyReader {
+  readonly #space: Space;
+  /** Shrinks until it fits the server's `--max-txn-ops`. */
+  #txnOpsMax = txnOpsDefault;
+
+  constructor(space: Space) {
+    this.#space = space;
+  }
+
+  /** Returns the result of `decode` for each key, or undefined. The timeout covers all requests. */
+  async read<Value>(
+    keys: readonly Buffer[],
+    decode: (kv: KeyValue) => Value,
+    call: CallOptions,
+  ): Promise<(Value | undefined)[]> {
+    call.signal?.throwIfAborted();
+    const { clock } = this.#space;
+    const deadlineMs = call.timeoutMs === undefined ? undefined : clock.nowMs() + call.timeoutMs;
+    const remaining = (): CallOptions =>
+      deadlineMs === undefined ? call : { ...call, timeoutMs: Math.max(deadlineMs - clock.nowMs(), 0) };
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#readAtOneRevision(keys, decode, remaining);
+      } catch (error) {
+        if (!isCompacted(error) || attempt === attemptsMax) throw error;
+      }
+    }
+  }
+
+  async #readAtOneRevision<Value>(
+    keys: readonly Buffer[],
+    decode: (kv: KeyValue) => Value,
+    call: () => CallOptions,
+  ): Promise<(Value | undefined)[]> {
+    const values: (Value | undefined)[] = [];
+    let batchKeys = this.#txnOpsMax;
+    let revision = 0;
+    let hold: Timer | undefined;
+    try {
+      while (values.length < keys.length) {
+        const batches = batchesOf(keys, values.length, batchKeys, revision === 0 ? 1 : inFlightMax);
+        // The revision of a values-only read is current only for its own keys.
+        const options = keys.length <= batchKeys ? valuesOnly(call()) : call();
+        let txns: TxnResponse[];
+        try {
+          txns = await Promise.all(batches.map((batch) => this.#space.kv.txn(txnOf(batch, revision), options)));
+        } catch (error) {
+          batchKeys = this.#shrink(batches[0]!.length, error);
+          continue;
+        }
+        for (const { responses } of txns) {
+          for (const { responseRange } of responses) {
+            const kv = responseRange!.kvs[0];
+            values.push(kv && decode(kv));
+          }
+        }
+        if (revision > 0 || values.length === keys.length) continue;
+        revision = txns[0]!.header!.revision;
+        hold = holdRevision(this.#space, { key: keys[0]!, revision, isHeld: false }, options);
+      }
+      return values;
+    } finally {
+      hold?.cancel();
+    }
+  }
+
+  /** Returns the size with which to retry a rejected batch. Throws the error if its size was not the cause. */
+  #shrink(batchKeys: number, error: unknown): number {
+    const hasTooManyOps = error instanceof KvError && error.code === 'tooManyOps';
+    if (batchKeys === 1 || !(hasTooManyOps || isTooLarge(error))) throw error;
+    const half = Math.ceil(batchKeys / 2);
+    if (hasTooManyOps) this.#txnOpsMax = Math.min(this.#txnOpsMax, half);
+    return half;
+  }
+}
+
+function batchesOf(keys: readonly Buffer[], from: number, batchKeys: number, countMax: number): Buffer[][] {
+  const batches: Buffer[][] = [];
+  for (let at = from; at < keys.length && batches.length < countMax; at += batchKeys)
+    batches.push(keys.slice(at, at + batchKeys));
+  return batches;
+}
+
+function txnOf(keys: readonly Buffer[], revision: number): BuiltTransaction {
+  return new BuiltTransaction(
+    keys.map((key) => RequestOp.create({ requestRange: RangeRequest.create({ key, revision }) })),
+  );
+}

@@ -1,0 +1,108 @@
+/** Writes one encoded value, with its conditions and its TTL. */
+import { inspect } from 'node:util';
+import type { Compare } from '@quorate/proto';
+import { type CallOptions, callNames } from '../calls/call-options.ts';
+import { checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
+import { type Bytes, copyByteFields } from '../common/bytes.ts';
+import { noOptions, type OptionTable, parseStrictOptions } from '../common/check-options.ts';
+import type { PutOptions } from '../kv/ranges.ts';
+import { compare, op } from '../kv/txn.ts';
+import type { Space } from '../space/space.ts';
+
+/** The condition of a compare-and-swap. */
+export interface IfRevision {
+  /**
+   * Applies the change only if this is the key's mod revision, as returned by {@link Values.entry}.
+   * 0 requires that the key does not exist.
+   */
+  readonly ifRevision: number;
+}
+
+/** Options for writing a value. */
+export interface PutValueOptions extends CallOptions {
+  /**
+   * Time to live in seconds: the key expires unless it is overwritten. A put without `ttl` makes
+   * the key permanent. The effective minimum is 2 (1.5 election timeouts). Many keys that expire at
+   * about the same time share leases, and may expire up to 5% late.
+   *
+   * As in etcd, the TTL does not count downtime, and restarts after a leader change or a restart of
+   * a single-member cluster. If the exact time matters, as for a login code, use a `Cache`.
+   */
+  readonly ttl?: number;
+}
+
+/** A put, and the comparisons that must hold for it. */
+interface Put {
+  readonly key: Bytes;
+  readonly value: Bytes;
+  readonly options: PutOptions;
+  readonly conditions: readonly Compare[];
+}
+
+/** Stands for the value of a write that changes only the TTL. */
+export const keepValue: unique symbol = Symbol('keep the value');
+
+export const deleteNames: OptionTable<CallOptions & IfRevision> = { ...callNames, ifRevision: 'verbatim' };
+export const saveNames: OptionTable<PutValueOptions & IfRevision> = { ...deleteNames, ttl: true };
+/** `create` and `touch` set their own conditions, and accept an unset `ifRevision`. */
+export const createNames: typeof saveNames = { ...saveNames, ifRevision: 'number' };
+
+/**
+ * Parses the options of a write that may be conditional. An explicitly unset `ifRevision`, such as
+ * from a missing HTTP header, is rejected so that the write does not become unconditional.
+ */
+export function parseConditional<Options extends Partial<IfRevision>>(
+  what: string,
+  given: Options,
+  names: typeof deleteNames,
+): Options {
+  const options = parseStrictOptions(what, given, names);
+  const { ifRevision } = options;
+  if (!('ifRevision' in options) || (Number.isSafeInteger(ifRevision) && ifRevision! >= 0)) return options;
+  throw new TypeError(`ifRevision must be the revision of an entry, or omitted, not ${inspect(ifRevision)}`);
+}
+
+/**
+ * Puts a key if all conditions hold. Returns the revision of the write, or undefined. With fewer
+ * async functions here and in `Values.put`, an embedded write would resolve before a `LiveMap` has it.
+ */
+export async function writeValue(
+  space: Space,
+  key: Bytes,
+  value: Bytes | typeof keepValue,
+  options: PutValueOptions & Partial<IfRevision>,
+  ...conditions: Compare[]
+): Promise<number | undefined> {
+  const { ttl, ifRevision } = options;
+  if (ifRevision !== undefined) conditions.push(compare.modRevision(key, '=', ifRevision));
+  const put: Put =
+    value === keepValue
+      ? { key, value: '', options: { ignoreValue: true }, conditions }
+      : { key, value, options: noOptions, conditions };
+  const call = callOptionsOf(options);
+  return ttl === undefined ? send(space, put, call) : sendWithTtl(space, copyByteFields(put), ttl, call);
+}
+
+async function sendWithTtl(space: Space, put: Put, ttl: number, call: CallOptions): Promise<number | undefined> {
+  checkValueTtl(ttl);
+  let revision: number | undefined;
+  await withTtlLeases(space, { ttls: [ttl], keys: [put.key] }, call, async (leases) => {
+    revision = await send(space, { ...put, options: { ...put.options, lease: leases.get(ttl)! } }, call);
+    // A retry's condition may have failed on its own first attempt, whose key needs the lease.
+    return revision !== undefined || call.retry === 'always';
+  });
+  return revision;
+}
+
+function send({ kv }: Space, { key, value, options, conditions }: Put, call: CallOptions): Promise<number | undefined> {
+  if (conditions.length === 0) return kv.put(key, value, options, call).then(({ header }) => header.revision);
+  const txn = { compare: conditions, success: [op.put(key, value, options)] };
+  return kv.txn(txn, call).then(({ succeeded, header }) => (succeeded ? header.revision : undefined));
+}
+
+/** Returns the options of a write that concern its call. */
+function callOptionsOf(options: PutValueOptions & Partial<IfRevision>): CallOptions {
+  if (options === noOptions) return noOptions;
+  const { ttl: _ttl, ifRevision: _ifRevision, ...call } = options;
+  return call;
+}
