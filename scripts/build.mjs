@@ -8,13 +8,21 @@
  * `--product-only` skips the type check, the tests and the benchmarks, which take most of the time.
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, realpathSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import {
+  existsSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import '../packages/proto/scripts/generate.mjs';
 import { bundleDashboard, dashboardModule } from './dashboard.mjs';
-import { moduleLinesFile } from './module-lines.mjs';
 import { isThirdParty, isWorkspace } from './programs.mjs';
 import { recipeNames } from './recipes.mjs';
 import { shrinkableLimits } from './shrinkable-limits.mjs';
@@ -29,7 +37,12 @@ const isProductOnly = process.argv.includes('--product-only');
 for (const directory of [root, ...directories]) link(directory);
 compile(...(isProductOnly ? ['--noCheck'] : []), ...directories);
 await Promise.all(directories.map(bundle));
-if (!isNewer(join(root, 'dist', moduleLinesFile), packageInputs())) await import('./package.mjs');
+// The marker is written last, so that an interrupted build is repeated.
+const marker = join(root, 'dist', '.complete');
+if (!isNewer(marker, packageInputs())) {
+  await import('./package.mjs');
+  writeFileSync(marker, '');
+}
 // These compile against the package's declarations.
 if (!isProductOnly) compile('test', 'bench');
 

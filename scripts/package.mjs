@@ -4,14 +4,12 @@
  * the rest are `dependencies` in package.json. build.mjs runs it when `dist` is outdated.
  */
 import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, isAbsolute, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
-import { compactChunks } from './compact-chunks.mjs';
 import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
-import { writeModuleLines } from './module-lines.mjs';
 import { bundlePrograms, isThirdParty } from './programs.mjs';
 import { recipeNames } from './recipes.mjs';
 import { rewrite, rewriteChunks } from './rewrite.mjs';
@@ -21,6 +19,8 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
 const output = join(root, 'dist');
 const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+/** A running process imports these chunks by name, even after the package was upgraded in place. */
+const lazyChunks = ['gateway', 'http2-transport', 'lmdb-backend', 'serving'];
 /** Maps each published module to its workspace package and source file. */
 const libraries = {
   quorate: ['quorate', 'index'],
@@ -50,7 +50,6 @@ const plugins = [
   { name: 'old-node', generateBundle: checkNodeFirst },
   { name: 'libraries-inside', generateBundle: findInside },
   { name: 'shared-dashboard', resolveId: resolveDashboard },
-  compactChunks,
   referToTracedFiles,
 ];
 
@@ -66,7 +65,6 @@ copyDeclarations(
   Object.values(libraries).map(([owner, file]) => join(packages, owner, 'dist', `${file}.d.ts`)),
   join(output, 'types'),
 );
-writeModuleLines(output);
 
 /**
  * Writes the libraries and kvd as ES modules. They share the server's code; unlike in CommonJS,
@@ -92,9 +90,7 @@ async function writeModules() {
       format: 'es',
       comments: false,
       entryFileNames: '[name].js',
-      // A chunk is named after its last module by default, which depends on the order of imports.
-      chunkFileNames: ({ moduleIds }) =>
-        moduleIds.includes(sourceOf('quorate', 'node-platform.ts')) ? 'node-platform.js' : '[name].js',
+      chunkFileNames: (chunk) => `${chunkName(chunk)}.js`,
     },
     logLevel: 'warn',
   });
@@ -115,8 +111,28 @@ async function writeCommonJs() {
     // kvctl imports modules statically that the libraries load lazily.
     checks: { ineffectiveDynamicImport: false },
     // Jest runs CommonJS without support for `import()`. As in ES modules, chunks share names under short aliases.
-    output: { codeSplitting: { groups }, dynamicImportInCjs: false, minifyInternalExports: true },
+    output: {
+      chunkFileNames: (chunk) => `${chunkName(chunk)}.cjs`,
+      codeSplitting: { groups },
+      dynamicImportInCjs: false,
+      minifyInternalExports: true,
+    },
   });
+}
+
+/**
+ * Names a shared chunk after its workspace packages, starting with the one that has the most modules
+ * in it. A package can have several chunks, so rolldown's name follows, as in `rpc-tls`.
+ */
+function chunkName({ name, moduleIds }) {
+  const owners = moduleIds.filter((id) => isAbsolute(id)).map((id) => relative(packages, id).split(sep)[0]);
+  if (lazyChunks.includes(name) || owners.length === 0) return name;
+  const shareOf = (owner) => owners.filter((each) => each === owner).length / owners.length;
+  // Most chunks also include a few helpers from other packages.
+  const main = [...new Set(owners)].filter((owner) => shareOf(owner) > 0.07).sort((a, b) => shareOf(b) - shareOf(a));
+  // rolldown names a chunk after its last module, or after the folder of an index.
+  if (main.length > 1 || owners.at(-1) !== main[0]) return main.join('-');
+  return `${main[0]}-${name === 'src' ? 'index' : name}`;
 }
 
 /** Copies an executable's launcher script from its package. */

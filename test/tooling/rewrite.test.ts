@@ -4,7 +4,6 @@ import { expect, test } from 'vitest';
 // The build scripts have no types.
 const load = (name: string) => import(new URL(`../../scripts/${name}`, import.meta.url).href);
 const { rewrite, rewriteChunks } = await load('rewrite.mjs');
-const { compactChunks } = await load('compact-chunks.mjs');
 
 const chunkOf = (code: string, fileName = 'a.js') => ({ type: 'chunk', code, fileName });
 
@@ -23,15 +22,4 @@ test('needs a match in only one chunk of a bundle', () => {
   rewriteChunks('inline', bundle, /load\((\w)\)/g, replacement);
   expect([bundle.a.code, bundle.b.code]).toEqual(['x in a.js', 'y']);
   expect(() => rewriteChunks('inline', bundle, /load\((\w)\)/g, replacement)).toThrow('cannot inline');
-});
-
-test('minifies only generated codecs, and fails if rolldown marks modules differently', () => {
-  const source = (mark: string): string =>
-    ['proto/src/gen/rpc.ts', 'base/src/ids.ts']
-      .map((path) => `${mark} packages/${path}\nfunction f() {\n\treturn 1 + g();\n}\n`)
-      .join('');
-  const bundle = { a: chunkOf(source('//')) };
-  compactChunks.generateBundle({}, bundle);
-  expect(bundle.a.code).toBe('function f(){return 1+g()}\nfunction f() {\nreturn 1 + g();\n}\n');
-  expect(() => compactChunks.generateBundle({}, { a: chunkOf(source('//#region')) })).toThrow('cannot minify');
 });

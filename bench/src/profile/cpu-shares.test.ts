@@ -48,12 +48,8 @@ test('attributes the lines of a published chunk to their packages, and a bundled
   onTestFinished(() => rmSync(checkout, { recursive: true }));
   const dist = join(checkout, 'dist');
   mkdirSync(dist);
-  const modules = [
-    [0, 'packages/raft/src/raft.ts'],
-    [10, 'packages/wal/src/wal.ts'],
-  ];
-  writeFileSync(join(dist, '.module-lines.json'), JSON.stringify({ 'src.js': modules }));
-  const chunk = pathToFileURL(join(dist, 'src.js')).href;
+  writeFileSync(join(dist, 'server.js'), `// packages/raft/src/raft.ts${'\n'.repeat(10)}// packages/wal/src/wal.ts\n`);
+  const chunk = pathToFileURL(join(dist, 'server.js')).href;
   const nodes = [
     { id: 1, callFrame: frame('step', chunk, 9) },
     { id: 2, callFrame: frame('append', chunk, 10) },

@@ -37,25 +37,27 @@ function componentOf({ callFrame }: ProfileNode, caller: ProfileNode | undefined
   return scriptComponentOf(sourceOf(callFrame));
 }
 
-/** Pairs of a module's first line and its path, by chunk. The build writes them into `dist`. */
-type ModuleLines = Readonly<Record<string, readonly (readonly [number, string])[]>>;
-
-const linesByDirectory = new Map<string, ModuleLines>();
+/** The source file of each line, by chunk. */
+const sourcesByChunk = new Map<string, readonly string[]>();
 
 /** Returns the original source file of a call frame. */
 function sourceOf({ url, lineNumber }: ProfileNode['callFrame']): string {
-  const [, directory, chunk] = /^(.*\/dist\/)(.*)$/.exec(url) ?? [];
-  if (directory === undefined || chunk === undefined) return url;
-  const library = /^libraries\/(.*)\.cjs$/.exec(chunk);
+  if (!url.includes('/dist/') || url.includes('/node_modules/')) return url;
+  const library = /\/dist\/libraries\/(.*)\.cjs$/.exec(url);
   if (library !== null) return `node_modules/${library[1]}`;
-  if (!linesByDirectory.has(directory)) linesByDirectory.set(directory, moduleLinesIn(directory));
-  return linesByDirectory.get(directory)![chunk]?.findLast(([first]) => first <= lineNumber)?.[1] ?? url;
+  if (!sourcesByChunk.has(url)) sourcesByChunk.set(url, sourcesOfLines(url));
+  return sourcesByChunk.get(url)![lineNumber] ?? url;
 }
 
-/** `directory` is a URL for an ES module, and may be a path for CommonJS. */
-function moduleLinesIn(directory: string): ModuleLines {
-  const path = `${directory.startsWith('file:') ? fileURLToPath(directory) : directory}.module-lines.json`;
-  return existsSync(path) ? (JSON.parse(readFileSync(path, 'utf8')) as ModuleLines) : {};
+/** Reads the comments that rolldown puts above each module. `url` may be a path for CommonJS. */
+function sourcesOfLines(url: string): string[] {
+  const path = url.startsWith('file:') ? fileURLToPath(url) : url;
+  const lines = existsSync(path) ? readFileSync(path, 'utf8').split('\n') : [];
+  let source = url;
+  return lines.map((line) => {
+    source = /^\/\/ (packages\/\S+)$/.exec(line)?.[1] ?? source;
+    return source;
+  });
 }
 
 function nativeComponentOf(callerUrl: string): string {

@@ -233,6 +233,17 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     expect(sizeOf(join(app, 'node_modules', 'quorate'))).toBeLessThanOrEqual(installedMax.ownBytes);
   });
 
+  test.each(['js', 'cjs'])('a .%s chunk names its packages and source files, and is indented', (extension) => {
+    const dist = join(app, 'node_modules', 'quorate', 'dist');
+    const files = readdirSync(dist).filter((file) => file.endsWith(`.${extension}`));
+    expect(files.filter((file) => /^src|\d\./.test(file))).toEqual([]);
+    const server = readFileSync(join(dist, files.find((file) => file.startsWith('server-'))!), 'utf8');
+    expect(server).toMatch(/^\/\/ packages\/server\/src\/config\.ts$/m);
+    expect(server).toMatch(/^\t\treturn /m);
+    // A process of an earlier release loads this file when it takes over a shared directory.
+    expect(files).toContain(`lmdb-backend.${extension}`);
+  });
+
   test('npm pack does not rewrite package.json', () => {
     expect(statSync(join(checkout, 'package.json')).mtimeMs).toBe(manifestModifiedMs);
   });
