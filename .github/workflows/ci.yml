@@ -10,7 +10,26 @@ permissions:
   contents: read
 
 jobs:
+  lint:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - name: Build and check types
+        run: npm run setup
+      - run: npm run lint
+
   test:
+    name: ${{ matrix.suite }} tests
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [quick, full]
     runs-on: ubuntu-latest
     timeout-minutes: 90
     # .ci/setup installs Debian packages as root, and fault tests create namespaces and mounts.
@@ -35,4 +54,46 @@ jobs:
       - name: Run .ci/run
         run: |
           git config --global --add safe.directory "$PWD"
-          .ci/run
+          .ci/run ${{ matrix.suite }}
+
+  # Releases are built on Linux, so the other platforms install a package that was built there.
+  pack:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: npm pack
+      - uses: actions/upload-artifact@v4
+        with:
+          name: package
+          path: quorate-*.tgz
+          if-no-files-found: error
+          retention-days: 7
+
+  install:
+    needs: pack
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+        node: [20, 24]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: ${{ matrix.node }}
+      - uses: actions/download-artifact@v4
+        with:
+          name: package
+      - name: Install the package and run the README's program
+        shell: bash
+        run: node scripts/check-install.mjs quorate-*.tgz

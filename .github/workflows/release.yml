@@ -11,8 +11,11 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
+  audit:
+    uses: ./.github/workflows/audit.yml
+
   publish:
-    needs: test
+    needs: [test, audit]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     environment: npm

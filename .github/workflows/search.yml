@@ -31,7 +31,7 @@ jobs:
         # Each round is a new process with a random first seed, so a crash or an infinite loop ends only its own round.
         run: |
           status=0
-          for round in $(seq 8); do
+          for _ in $(seq 8); do
             npm run --silent sim -- --cpu-seconds 900 --keep-going 2>&1 | tee -a search.log || status=1
           done
           exit $status
