@@ -11,14 +11,13 @@ interface Benchmark {
 const benchmarks = new Map<string, Benchmark>([
   ['load', { summary: 'throughput and latency of puts, reads and transactions (default)' }],
   ['callers', { summary: 'puts, gets, locks and jobs from Node.js, compared with etcd and Redis' }],
-  ['one-member', { summary: 'gets and puts of one embedded member, compared with node:sqlite and lmdb' }],
+  ['one-member', { summary: 'gets, puts and lists of one embedded member, compared with node:sqlite and lmdb' }],
   ['go-client', { summary: "puts, gets, transactions and watches from etcd's Go client, compared with etcd" }],
   ['reads', { summary: 'reads of three embedded replicas, compared with Redis, and the cost of local reads' }],
   ['busy', { summary: 'latency inside busy applications, with and without `thread`, compared with Redis' }],
   ['memory', { summary: 'memory, disk space and startup time with many keys, watches and leases' }],
   ['space', { summary: 'bytes per value in the store, by value size, compared with etcd' }],
-  ['steady-memory', { summary: 'RSS under a light, steady load: embedded, with `thread`, and as kvd' }],
-  ['idle', { summary: 'wakeups and CPU time of an idle embedded member, with and without `thread`' }],
+  ['steady-memory', { summary: 'RSS under a light load, or wakeups when idle: embedded, with `thread`, and as kvd' }],
   ['startup', { summary: 'startup time without a saved index, with 1 and 10 million keys' }],
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
   ['queue-history', { summary: 'time to list a page of completed jobs as their number grows, compared with BullMQ' }],
@@ -27,13 +26,19 @@ const benchmarks = new Map<string, Benchmark>([
   ['pauses', { summary: 'put latency during compaction, defragmentation and backups' }],
   ['auto-defrag', { summary: 'duration, memory and put latency of an automatic defragmentation' }],
   ['restarts', { summary: 'write outage and recovery time when a member is killed' }],
-  ['compare', { summary: 'this checkout, compared with another build of kvd' }],
-  ['compare-embedded', { summary: 'the embedded library of this checkout, compared with another build' }],
+  ['compare', { summary: 'kvd or the embedded library of this checkout, compared with another build' }],
   ['profile', { summary: 'CPU profile of the main thread, by package' }],
   ['all', { summary: 'measures every published figure, and writes the tables in the documentation' }],
   ['page', { summary: 'regenerates those tables from the saved results', module: 'all/write-page' }],
 ]);
 
+const shortcuts = new Map([
+  ['compare-embedded', 'compare --kind plain --callers 1,100,1000 --seconds 3 --rounds 6'],
+  ['idle', 'steady-memory --idle --warm-up 90 --seconds 30 --only node,embedded,thread'],
+]);
+
+const expansion = shortcuts.get(process.argv[2] ?? '');
+if (expansion !== undefined) process.argv.splice(2, 1, ...expansion.split(' '));
 const [first] = process.argv.slice(2);
 const hasName = first !== undefined && !first.startsWith('-');
 const name = hasName ? first : 'load';
@@ -54,6 +59,7 @@ if (benchmark === undefined) {
 
 function overview(): string {
   const lines = [...benchmarks].map(([each, { summary }]) => `  ${each.padEnd(18)}${summary}\n`);
+  for (const [each, command] of shortcuts) lines.push(`  ${each.padEnd(18)}short for "${command}"\n`);
   return `Usage: npm run bench -- [<name>] [options]
 
 ${lines.join('')}

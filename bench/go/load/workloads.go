@@ -32,6 +32,8 @@ var workloads = map[string]func(task, []*clientv3.Client) (factory, error){
 	"watch":              watchedPuts,
 	"stm-lock":           lockedTransactions,
 	"compare-and-put":    compareAndPut,
+	"get-and-swap":       getAndSwap,
+	"pages":              pages,
 }
 
 const (
@@ -40,6 +42,9 @@ const (
 	// The number of keys of compare-and-put, and how many of them one transaction creates.
 	objectCount = 100_000
 	createBatch = 100
+	// The pages workload lists this many pages of this many keys.
+	pageCount = 10
+	pageSize  = 500
 	// Each compaction discards the history from before the previous one.
 	compactionInterval = time.Second
 )
@@ -139,19 +144,9 @@ func compareAndPut(task task, clients []*clientv3.Client) (factory, error) {
 	const prefix = "/registry/leases/kube-node-lease/"
 	value := strings.Repeat("v", task.ValueBytes)
 	keyOf := func(object int) string { return fmt.Sprintf("%snode-%06d", prefix, object) }
-	revisions := make([]int64, objectCount)
-	for first := 0; first < objectCount; first += createBatch {
-		var puts []clientv3.Op
-		for object := first; object < first+createBatch; object++ {
-			puts = append(puts, clientv3.OpPut(keyOf(object), value))
-		}
-		response, err := clients[0].Txn(ctx).Then(puts...).Commit()
-		if err != nil {
-			return nil, err
-		}
-		for i := range puts {
-			revisions[first+i] = response.Header.Revision
-		}
+	revisions, err := create(clients[0], objectCount, keyOf, value)
+	if err != nil {
+		return nil, err
 	}
 	var watched atomic.Int64
 	watch(clients[0], prefix, func(event *clientv3.Event) { watched.Store(event.Kv.ModRevision) }, clientv3.WithPrevKV())
@@ -176,6 +171,65 @@ func compareAndPut(task task, clients []*clientv3.Client) (factory, error) {
 			return nil
 		}
 	}, nil
+}
+
+// getAndSwap reads the caller's own key, and overwrites it with a compare-and-swap.
+func getAndSwap(task task, clients []*clientv3.Client) (factory, error) {
+	value := strings.Repeat("v", task.ValueBytes)
+	keyOf := func(caller int) string { return "swapped/" + strconv.Itoa(caller) }
+	_, err := create(clients[0], task.Callers, keyOf, value)
+	return func(caller int, client *clientv3.Client) operation {
+		key := keyOf(caller)
+		return func() error {
+			current, err := client.Get(ctx, key)
+			if err != nil {
+				return err
+			}
+			isUnchanged := clientv3.Compare(clientv3.ModRevision(key), "=", current.Kvs[0].ModRevision)
+			response, err := client.Txn(ctx).If(isUnchanged).Then(clientv3.OpPut(key, value)).Commit()
+			if err == nil && !response.Succeeded {
+				return fmt.Errorf("the revision of %s changed unexpectedly", key)
+			}
+			return err
+		}
+	}, err
+}
+
+// pages reads the next page of a prefix, and starts over after the last one.
+func pages(task task, clients []*clientv3.Client) (factory, error) {
+	keyOf := func(object int) string { return fmt.Sprintf("listed/%06d", object) }
+	end := clientv3.GetPrefixRangeEnd("listed/")
+	_, err := create(clients[0], pageCount*pageSize, keyOf, strings.Repeat("v", task.ValueBytes))
+	return func(caller int, client *clientv3.Client) operation {
+		page := caller
+		return func() error {
+			page = (page + 1) % pageCount
+			response, err := client.Get(ctx, keyOf(page*pageSize), clientv3.WithRange(end), clientv3.WithLimit(pageSize))
+			if err == nil && len(response.Kvs) != pageSize {
+				return fmt.Errorf("page %d has %d keys", page, len(response.Kvs))
+			}
+			return err
+		}
+	}, err
+}
+
+// create writes count keys in batches, and returns their revisions.
+func create(client *clientv3.Client, count int, keyOf func(int) string, value string) ([]int64, error) {
+	revisions := make([]int64, count)
+	for first := 0; first < count; first += createBatch {
+		var puts []clientv3.Op
+		for object := first; object < min(first+createBatch, count); object++ {
+			puts = append(puts, clientv3.OpPut(keyOf(object), value))
+		}
+		response, err := client.Txn(ctx).Then(puts...).Commit()
+		if err != nil {
+			return nil, err
+		}
+		for i := range puts {
+			revisions[first+i] = response.Header.Revision
+		}
+	}
+	return revisions, nil
 }
 
 // compactPeriodically compacts up to the revision that the watcher had reached one interval ago.

@@ -28,12 +28,18 @@ export interface StepRows {
   readonly 'operation-growth': OperationGrowthRow;
   readonly load: Row;
   readonly pauses: PauseRow;
+  readonly 'typed-calls': OneMemberRow;
+  readonly 'page-growth': OperationGrowthRow;
+  readonly mtls: GoClientRow;
 }
 
 export type StepName = keyof StepRows;
 export type Figures = { readonly [Name in StepName]?: Measurement<StepRows[Name]> };
 
-/** What was measured, and where. All published steps have the same origin. */
+/** These steps can be published without a full run. Their tables then name their own origin. */
+export const standaloneSteps: readonly StepName[] = ['typed-calls', 'page-growth', 'mtls'];
+
+/** What was measured, and where. */
 export interface Origin {
   readonly commit: string;
   readonly versions: Readonly<Record<'kvd' | 'etcd' | 'redis' | 'node', string>>;
@@ -67,9 +73,9 @@ export function reusableSteps(figures: Figures, origin: Origin): Figures {
   return Object.fromEntries(steps.filter(([, step]) => difference(step.origin, origin) === undefined && isIdle(step)));
 }
 
-/** Throws unless all steps have the same origin. */
+/** Throws unless all steps have the same origin, except for the standalone ones. */
 export function checkOneOrigin(figures: Figures): void {
-  const steps = Object.entries<Measurement>(figures);
+  const steps = Object.entries<Measurement>(figures).filter(([name]) => !standaloneSteps.includes(name as StepName));
   for (const [name, { origin }] of steps) {
     const [firstName, first] = steps[0]!;
     const found = difference(first.origin, origin);
@@ -90,7 +96,8 @@ export function isIdle({ othersShare }: Attempt): boolean {
   return othersShare <= othersShareMax;
 }
 
-function difference(one: Origin, other: Origin): string | undefined {
+/** Describes how two origins differ, or returns undefined if they are equal. */
+export function difference(one: Origin, other: Origin): string | undefined {
   const fields = { commit: 'commits', versions: 'versions', hardware: 'hardware' } as const;
   for (const [field, plural] of Object.entries(fields) as [keyof Origin, string][]) {
     const [first, second] = [JSON.stringify(one[field]), JSON.stringify(other[field])];

@@ -1,5 +1,5 @@
 /**
- * Measures every published figure on one commit, in about 25 minutes, and writes the results to
+ * Measures every published figure on one commit, in about 30 minutes, and writes the results to
  * docs/internals/figures/figures.json and to the tables of the README and the documentation.
  *
  *   npm run bench -- all [--resume] [--steps callers,restarts] [--repeats 2] [--smoke]
@@ -13,6 +13,9 @@
  * repeats. `--steps` runs the named steps, and keeps the results of the others. `--smoke` checks that
  * the steps work: it runs a small part of each, without repeats by default, accepts any checkout and
  * host, and writes only to bench/results/smoke.
+ *
+ * The steps typed-calls, page-growth and mtls need no full run. If `--steps` names only these, their
+ * results replace the published ones, and all other tables stay as they are.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -25,9 +28,16 @@ import { loadSqlite } from '../one-member/stores.ts';
 import { type Kind, versionOf } from '../servers/programs.ts';
 import { findRedis } from '../servers/redis.ts';
 import { baselineOf, keepSteadier, stepsToRepeat } from './drift.ts';
-import { type Figures, type Measurement, type Origin, reusableSteps, type StepName } from './figures.ts';
+import {
+  type Figures,
+  type Measurement,
+  type Origin,
+  reusableSteps,
+  type StepName,
+  standaloneSteps,
+} from './figures.ts';
 import { othersShare, readTicks } from './host-load.ts';
-import { writePages } from './page.ts';
+import { figuresPath, writePages } from './page.ts';
 import { probeHost } from './probe.ts';
 import { runBenchmark } from './run-benchmark.ts';
 import { steps } from './steps.ts';
@@ -42,6 +52,8 @@ const { values } = parseArgs({
 });
 const stepNames = Object.keys(steps) as StepName[];
 const selected = values.steps === undefined ? stepNames : choose('step', values.steps, stepNames);
+const isStandalone = selected.every((name) => standaloneSteps.includes(name));
+const required = isStandalone ? selected : stepNames;
 const repeatsMax = Number(values.repeats ?? (values.smoke ? 0 : 2));
 if (!Number.isSafeInteger(repeatsMax) || repeatsMax < 0) throw new Error('--repeats must be 0 or a positive integer');
 const directory = values.smoke ? join(resultsDirectory, 'smoke') : resultsDirectory;
@@ -136,9 +148,11 @@ function save(name: StepName, measurement: Measurement): void {
 
 function publishIfComplete(): void {
   if (missingSteps().length > 0) return;
-  writePages(Object.fromEntries(stepNames.map((name) => [name, figures[name]])), values.smoke ? directory : root);
+  const kept = isStandalone ? (JSON.parse(readFileSync(join(root, figuresPath), 'utf8')) as Figures) : {};
+  const measured = Object.fromEntries(required.map((name) => [name, figures[name]]));
+  writePages({ ...kept, ...measured }, values.smoke ? directory : root);
 }
 
 function missingSteps(): StepName[] {
-  return stepNames.filter((name) => valid(figures)[name] === undefined);
+  return required.filter((name) => valid(figures)[name] === undefined);
 }

@@ -54,6 +54,15 @@ test('rejects results from more than one commit', () => {
   );
 });
 
+test('names the commit of a standalone step from another run, and judges its drift within that run', () => {
+  const probes = (cpuMs: number) => Array(2).fill({ cpuMs, syncMs: 0.5 });
+  const load = step({ probes: probes(40) });
+  const page = '<!-- mtls -->\n<!-- /mtls -->';
+  const mtls = step({ probes: probes(160), origin: { ...origin, commit: '5678ef90' } });
+  expect(withTables(page, { load, mtls })).toContain('|\n\nMeasured separately on 2026-01-02, at commit 5678ef90');
+  expect(withTables(page, { load, mtls: load })).not.toContain('separately');
+});
+
 test('rejects results from a busy host', () => {
   expect(() => checkIdleHost({ load: step({ othersShare: 0.1 }) })).not.toThrow();
   expect(() => checkIdleHost({ load: step({ othersShare: 0.37 }) })).toThrow(

@@ -18,7 +18,7 @@ import { formatReads } from '../reads/report.ts';
 import { formatRestarts } from '../restarts/report.ts';
 import { formatSteadyMemory } from '../steady-memory/report.ts';
 import { baselineOf, hasDrifted } from './drift.ts';
-import { checkOneOrigin, type Figures, type Measurement, type StepName, type StepRows } from './figures.ts';
+import { checkOneOrigin, difference, type Figures, type Measurement, type StepName, type StepRows } from './figures.ts';
 import { formatHeadline, headlineSteps } from './headline.ts';
 
 /** The results file and the pages that contain tables, relative to the repository root. */
@@ -44,6 +44,9 @@ const generators: Readonly<Record<string, Generator>> = {
   'operation-growth': tableOf('operation-growth', formatOperationGrowth),
   load: tableOf('load', formatLoadSummary),
   pauses: tableOf('pauses', formatPausesSummary),
+  'typed-calls': tableOf('typed-calls', formatOneMember),
+  'page-growth': tableOf('page-growth', formatOperationGrowth),
+  mtls: tableOf('mtls', formatGoClient),
   conditions,
   commands,
 };
@@ -76,24 +79,32 @@ export function writePages(figures: Figures, directory: string): void {
 function tableOf<Name extends StepName>(step: Name, format: (rows: readonly StepRows[Name][]) => string): Generator {
   return (figures) => {
     const measurement: Measurement<StepRows[Name]> | undefined = figures[step];
-    return measurement === undefined ? notMeasured : withDriftNote(format(measurement.rows), figures, [step]);
+    if (measurement === undefined) return notMeasured;
+    const table = withDriftNote(format(measurement.rows), figures, [step]);
+    const isSeparate = difference(Object.values<Measurement>(figures)[0]!.origin, measurement.origin) !== undefined;
+    return isSeparate ? `${table}\n\nMeasured separately ${describeRun(measurement)}.` : table;
   };
 }
 
 function withDriftNote(table: string, figures: Figures, steps: readonly StepName[]): string {
-  const baseline = baselineOf(figures);
-  const isDrifted = steps.some((step) => figures[step] !== undefined && hasDrifted(figures[step], baseline));
+  const isDrifted = steps.some((name) => {
+    const step = figures[name];
+    if (step === undefined) return false;
+    const run = Object.entries<Measurement>(figures).filter(([, { origin }]) => !difference(origin, step.origin));
+    return hasDrifted(step, baselineOf(Object.fromEntries(run)));
+  });
   return isDrifted ? `${table}\n\n${driftNote}` : table;
 }
 
 function conditions(figures: Figures): string {
   const [first] = Object.values<Measurement>(figures);
   if (first === undefined) return notMeasured;
-  const { commit, versions, hardware } = first.origin;
-  return (
-    `Measured with \`npm run bench -- all\` on ${first.takenAt.slice(0, 10)}, at commit ${commit}, on ${hardware},\n` +
-    `with Node.js ${versions.node}, etcd ${versions.etcd} and Redis ${versions.redis}.`
-  );
+  const { etcd, redis } = first.origin.versions;
+  return `Measured with \`npm run bench -- all\` ${describeRun(first)}, etcd ${etcd} and Redis ${redis}.`;
+}
+
+function describeRun({ takenAt, origin: { commit, versions, hardware } }: Measurement): string {
+  return `on ${takenAt.slice(0, 10)}, at commit ${commit}, on ${hardware},\nwith Node.js ${versions.node}`;
 }
 
 function commands(figures: Figures): string {

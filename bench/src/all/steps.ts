@@ -40,4 +40,15 @@ export const steps: Readonly<Record<StepName, Step>> = {
     smoke: '--members 1 --seconds 1 --cold',
   },
   pauses: { commands: ['pauses --rounds 1 --members 1'], smoke: '--while none' },
+  'typed-calls': {
+    commands: [
+      'one-member --operations json-get,get-many,map-10,map-10000,put-ttl,update,atomically,put-all --callers 1 --keys 200000',
+    ],
+    smoke: '--keys 10000 --rounds 1 --seconds 0.1 --warm-up 0.05',
+  },
+  'page-growth': { commands: ['operation-growth --pages'], smoke: '--only descending' },
+  mtls: {
+    commands: ['go-client --tls --loads put-leader,put-10,put-100,pages,swap,fan-out-99,put-large --seconds 5'],
+    smoke: '--loads pages --seconds 1',
+  },
 };

@@ -1,96 +1,118 @@
 /**
- * Compares this checkout's kvd with that of other built checkouts, in alternating turns. It measures
- * every combination of the listed values and prints medians over the rounds.
+ * Compares this checkout with other built checkouts, in alternating turns. It measures every
+ * combination of the listed values and prints medians over the rounds.
  *
  *   git worktree add ../baseline COMMIT && (cd ../baseline && npm run setup)
- *   npm run bench -- compare --baseline ../baseline [--members 3] [--operations put,range]
- *     [--callers 100,1000] [--over leader] [--values 256] [--watchers 0] [--seconds 4] [--rounds 3]
- *     [--client go] [--cold] [--directory DIR] [--output DIR]
+ *   npm run bench -- compare --baseline ../baseline [--kind kvd] [--operations put,range]
+ *     [--callers 100,1000] [--values 256] [--seconds 4] [--rounds 3] [--directory DIR] [--output DIR]
  *
- * Repeat --baseline to compare several checkouts. Ratios are relative to the first.
+ * Repeat --baseline to compare several checkouts. Ratios are relative to the first. --seconds is per
+ * build, load and round. On a busy host, only the CPU ratio is meaningful.
+ *
+ * --kind kvd takes the operations of `load`, and these of its options:
+ *     [--members 3] [--over leader] [--watchers 0] [--client go] [--tls] [--cold]
+ *
+ * The other kinds are one embedded member: plain, thread, shared, or cluster, whose writes have request
+ * IDs. They take the operations of `one-member` (default: put,get). --kv-get bypasses the read cache.
+ *     [--keys 10000] [--warm-up 2] [--kv-get]
  */
-import { existsSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { count, times } from '../common/format.ts';
-import { markdownTable, median, medianInterval, medians } from '../common/report.ts';
+import { choose, millisOf, positiveInteger } from '../common/choose.ts';
 import { resultsDirectory, root, writeResults } from '../common/results.ts';
 import { generatorOf } from '../generator/go-generator.ts';
-import type { Operation } from '../generator/requests.ts';
-import { basePorts, compareNewServers, type Load } from '../load/side-by-side.ts';
+import { basePorts, combineLoads, compareNewServers } from '../load/side-by-side.ts';
+import { operationNames } from '../one-member/operations.ts';
+import { compareEmbedded } from './embedded.ts';
+import { type Comparison, formatComparisons } from './report.ts';
 
-const { values } = parseArgs({
+const serverOptions = {
+  members: { type: 'string', default: '3' },
+  over: { type: 'string', default: 'leader' },
+  watchers: { type: 'string', default: '0' },
+  client: { type: 'string', default: 'own' },
+  tls: { type: 'boolean', default: false },
+  cold: { type: 'boolean', default: false },
+} as const;
+const embeddedOptions = {
+  keys: { type: 'string', default: '10000' },
+  'warm-up': { type: 'string', default: '2' },
+  'kv-get': { type: 'boolean', default: false },
+} as const;
+const { values, tokens } = parseArgs({
+  tokens: true,
   options: {
     baseline: { type: 'string', multiple: true, default: [] },
-    members: { type: 'string', default: '3' },
-    operations: { type: 'string', default: 'put,range' },
+    kind: { type: 'string', default: 'kvd' },
+    operations: { type: 'string' },
     callers: { type: 'string', default: '100,1000' },
-    over: { type: 'string', default: 'leader' },
     values: { type: 'string', default: '256' },
-    watchers: { type: 'string', default: '0' },
     seconds: { type: 'string', default: '4' },
     rounds: { type: 'string', default: '3' },
-    client: { type: 'string', default: 'own' },
-    cold: { type: 'boolean', default: false },
-    directory: { type: 'string', default: join(tmpdir(), 'quorate-bench') },
+    directory: { type: 'string', default: tmpdir() },
     output: { type: 'string', default: resultsDirectory },
+    ...serverOptions,
+    ...embeddedOptions,
   },
 });
+const { kind } = values;
+if (!['kvd', 'plain', 'thread', 'shared', 'cluster'].includes(kind))
+  throw new Error('--kind must be kvd, plain, thread, shared or cluster');
+for (const token of tokens) {
+  if (token.kind === 'option' && token.name in (kind === 'kvd' ? embeddedOptions : serverOptions))
+    throw new Error(`--${token.name} does not apply to --kind ${kind}`);
+}
 if (values.baseline.length === 0) throw new Error('--baseline must name a built checkout');
+const checkouts = [...values.baseline, root];
+const unbuilt = checkouts.find((checkout) => !existsSync(join(checkout, 'packages', 'kvd', 'dist')));
+if (unbuilt !== undefined) throw new Error(`${unbuilt} is not a built checkout; run "npm run setup" there`);
+const rounds = positiveInteger('--rounds', values.rounds);
 
-const builds = [...values.baseline, root].map((checkout, i) => {
-  const kvd = resolve(checkout, 'packages', 'kvd');
-  if (!existsSync(join(kvd, 'dist'))) throw new Error(`${checkout} is not a built checkout; run "npm run setup" there`);
-  const name = values.baseline[i] ?? 'this checkout';
-  return { name, kind: 'kvd', port: basePorts.kvd + 10 * i, program: join(kvd, 'bin', 'kvd.js') } as const;
-});
-const numbers = (list: string): number[] => list.split(',').map(Number);
-const watchers = Number(values.watchers);
-const loads: Load[] = (values.over.split(',') as Load['over'][]).flatMap((over) =>
-  (values.operations.split(',') as Operation[]).flatMap((operation) =>
-    numbers(values.values).flatMap((valueBytes) =>
-      numbers(values.callers).map((callers) => ({ operation, callers, over, valueBytes, watchers })),
-    ),
-  ),
-);
-const members = Number(values.members);
-const samples = await compareNewServers(
-  builds,
-  { members, loads },
-  {
-    rounds: Number(values.rounds),
-    seconds: Number(values.seconds),
-    directory: values.directory,
-    isCold: values.cold,
-    generator: generatorOf(values.client),
-  },
-);
+mkdirSync(values.directory, { recursive: true });
+const directory = mkdtempSync(join(values.directory, 'quorate-bench-compare-'));
+try {
+  const rows = await (kind === 'kvd' ? measureServers() : measureEmbedded());
+  const table = formatComparisons([...values.baseline, 'this checkout'], rows);
+  process.stdout.write(`${table}\n\nwritten to ${writeResults(values.output, { options: values, rows })}\n`);
+} finally {
+  rmSync(directory, { recursive: true, force: true });
+}
 
-const fields = ['perSecond', 'p50Ms', 'p99Ms', 'cpuMicrosPerOperation', 'residentBytes', 'failures'] as const;
-const rows = samples.flatMap((perBuild, i) => {
-  return perBuild.map((rounds, build) => {
-    // The host's speed differs between rounds, so only samples of the same round are compared.
-    const ratios = rounds.map(({ perSecond }, round) => perSecond / perBuild[0]![round]!.perSecond);
-    return { ...loads[i]!, ...medians(rounds, fields)!, build: builds[build]!.name, ratio: median(ratios), ratios };
+async function measureServers(): Promise<Comparison[]> {
+  const builds = checkouts.map((checkout, i) => {
+    const program = resolve(checkout, 'packages', 'kvd', 'bin', 'kvd.js');
+    return { kind: 'kvd', port: basePorts.kvd + 10 * i, program } as const;
   });
-});
-const table = markdownTable(
-  [
-    ...['operation', 'callers', 'target', 'value', 'build', 'requests/s', 'ratio', '95% interval', 'by round'],
-    ...['p50 (ms)', 'p99 (ms)', 'CPU per request (µs)', 'RSS per member (MB)', 'failures'],
-  ],
-  rows.map((row) => [
-    ...[row.operation, count(row.callers), row.over, `${row.valueBytes} B`, row.build],
-    ...[
-      count(row.perSecond),
-      times(row.ratio),
-      medianInterval(row.ratios)?.map(times).join(' to ') ?? '–',
-      row.ratios.map((ratio) => ratio.toFixed(2)).join(' '),
-      row.p50Ms.toFixed(2),
-      row.p99Ms.toFixed(2),
-    ],
-    ...[count(row.cpuMicrosPerOperation), count(row.residentBytes / members / 1e6), count(row.failures)],
-  ]),
-);
-process.stdout.write(`${table}\n\nwritten to ${writeResults(values.output, { members, rows })}\n`);
+  if (values.watchers.includes(',')) throw new Error('--watchers must be one number');
+  const loads = combineLoads({ ...values, operations: values.operations ?? 'put,range' });
+  const schedule = { rounds, seconds: positiveInteger('--seconds', values.seconds), isCold: values.cold };
+  const settings = { ...schedule, directory, withTls: values.tls, generator: generatorOf(values.client) };
+  const samples = await compareNewServers(builds, { members: Number(values.members), loads }, settings);
+  return samples.map((results, i) => ({ load: loads[i]!, results }));
+}
+
+async function measureEmbedded(): Promise<Comparison[]> {
+  const setups = checkouts.map((checkout, i) => ({
+    store: 'quorate' as const,
+    library: resolve(checkout, 'dist', 'quorate.js'),
+    dataDir: join(directory, String(i)),
+    shared: kind === 'shared',
+    thread: kind === 'thread',
+    ...(kind === 'cluster' ? { peerPort: 24_930 + i } : {}),
+    usesKvGet: values['kv-get'],
+    keyCount: positiveInteger('--keys', values.keys),
+    valueBytes: positiveInteger('--values', values.values),
+  }));
+  const settings = {
+    rounds,
+    callerCounts: values.callers.split(',').map((callers) => positiveInteger('--callers', callers)),
+    durationMs: millisOf('--seconds', values.seconds),
+    warmUpMs: millisOf('--warm-up', values['warm-up']),
+  };
+  const comparisons: Comparison[] = [];
+  for (const operation of choose('operation', values.operations ?? 'put,get', operationNames))
+    comparisons.push(...(await compareEmbedded(setups, operation, settings)));
+  return comparisons;
+}

@@ -17,7 +17,7 @@ import {
  */
 export type PlainOperation = 'put' | 'range' | 'serializable-range' | 'txn-write' | 'txn-mixed';
 /** Operations that only the Go load generator implements, in bench/go/load/workloads.go. */
-export const goOperations = ['watch', 'stm-lock', 'compare-and-put'] as const;
+export const goOperations = ['watch', 'stm-lock', 'compare-and-put', 'get-and-swap', 'pages'] as const;
 export type GoOperation = (typeof goOperations)[number];
 /** A plain operation, the workload of {@link kubernetesCallers}, or one of the Go generator's. */
 export type Operation = PlainOperation | 'kubernetes' | GoOperation;

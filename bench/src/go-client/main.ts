@@ -1,8 +1,11 @@
 /**
  * Measures three members of kvd and of etcd in alternating turns, with etcd's Go client.
  *
- *   npm run bench -- go-client [--seconds 3] [--cold-rounds 3] [--directory DIR] [--output DIR]
+ *   npm run bench -- go-client [--seconds 3] [--cold-rounds 3] [--tls] [--directory DIR] [--output DIR]
  *     [--loads put-leader,cold,put-follower,put-1000,get-1000,txn-1000,stm-lock,fan-out]
+ *
+ * Further loads are put-10, put-100, pages, swap, fan-out-99 and put-large. --seconds is the number of
+ * one-second turns per server and load. --tls uses mTLS for clients and peers.
  */
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,7 +20,8 @@ import { formatGoClient, type GoClientRow, scenarios } from './report.ts';
 const known = scenarios.map(({ name }) => name);
 const { values } = parseArgs({
   options: {
-    loads: { type: 'string', default: known.join() },
+    loads: { type: 'string', default: 'put-leader,cold,put-follower,put-1000,get-1000,txn-1000,stm-lock,fan-out' },
+    tls: { type: 'boolean', default: false },
     seconds: { type: 'string', default: '3' },
     'cold-rounds': { type: 'string', default: '3' },
     directory: { type: 'string', default: join(tmpdir(), 'quorate-bench') },
@@ -29,7 +33,7 @@ const members = 3;
 const coldSeconds = 2;
 const names = choose('load', values.loads, known);
 const contenders = (['kvd', 'etcd'] as const).map((kind) => ({ kind, port: basePorts[kind] }));
-const common = { directory: values.directory, generator: generatorOf('go') };
+const common = { directory: values.directory, withTls: values.tls, generator: generatorOf('go') };
 
 const rows: GoClientRow[] = [];
 for (const isCold of [false, true]) {

@@ -28,6 +28,8 @@ export const scenarios: readonly Scenario[] = [
   { name: 'put-leader', title: 'put, one caller at the leader', load: put },
   { name: 'cold', title: "the same, in a new cluster's first 2 s", load: put, isCold: true },
   { name: 'put-follower', title: 'put, one caller at a follower', load: { ...put, over: 'follower' } },
+  { name: 'put-10', title: 'put, 10 callers', load: { ...put, callers: 10 } },
+  { name: 'put-100', title: 'put, 100 callers', load: { ...put, callers: 100 } },
   { name: 'put-1000', title: 'put, 1,000 callers', load: { ...put, callers: 1_000 } },
   { name: 'get-1000', title: 'get, 1,000 callers', load: { ...put, operation: 'range', callers: 1_000 } },
   { name: 'txn-1000', title: 'transaction, 1,000 callers', load: { ...put, operation: 'txn-mixed', callers: 1_000 } },
@@ -37,6 +39,23 @@ export const scenarios: readonly Scenario[] = [
     title: 'put to 1,000 watchers',
     load: { ...put, operation: 'watch', callers: 100, watchers: 1_000 },
   },
+  {
+    name: 'pages',
+    title: 'page of 500 values of 4 KB, 3 callers',
+    load: { ...put, operation: 'pages', callers: 3, valueBytes: 4_000 },
+  },
+  {
+    name: 'swap',
+    title: 'get and compare-and-swap of 4 KB, 30 callers',
+    load: { ...put, operation: 'get-and-swap', callers: 30, valueBytes: 4_000 },
+  },
+  {
+    name: 'fan-out-99',
+    title: 'put of 1 KB to 99 watchers',
+    load: { ...put, operation: 'watch', callers: 100, valueBytes: 1_000, watchers: 99 },
+  },
+  // This load is last, because its disk writes would slow down the next one.
+  { name: 'put-large', title: 'put of 100 KB, 10 callers', load: { ...put, callers: 10, valueBytes: 100_000 } },
 ];
 
 export function formatGoClient(rows: readonly GoClientRow[]): string {

@@ -9,7 +9,7 @@
  *
  *   --operations  put, range (linearizable), serializable-range, txn-write (compare, put and read one
  *                 key), txn-mixed (80% only compare and read) and kubernetes; with `--client go` also
- *                 watch, stm-lock and compare-and-put. docs/internals/benchmarks.md describes the last four
+ *                 watch, stm-lock, compare-and-put, get-and-swap and pages; see docs/internals/benchmarks.md
  *   --callers     concurrent requests, ten per connection
  *   --over        connects to the `leader`, to one `follower`, or evenly to `all` members
  *   --values      value size in bytes
@@ -26,10 +26,9 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { resultsDirectory, writeResults } from '../common/results.ts';
 import { generatorOf } from '../generator/go-generator.ts';
-import type { Operation } from '../generator/requests.ts';
 import type { Kind } from '../servers/programs.ts';
 import { formatTable, type Row, summarize } from './report.ts';
-import { type Load, measurePlan, type Sample, serversToCompare } from './side-by-side.ts';
+import { combineLoads, type Load, measurePlan, type Sample, serversToCompare } from './side-by-side.ts';
 
 const { values } = parseArgs({
   options: {
@@ -51,20 +50,9 @@ const { values } = parseArgs({
   },
 });
 
-const numbers = (list: string): number[] => list.split(',').map(Number);
-
 function loads(members: number): Load[] {
   // With one member, connecting to all members is the same as connecting to the leader.
-  const overs = (members === 1 ? ['leader'] : values.over.split(',')) as Load['over'][];
-  return overs.flatMap((over) =>
-    (values.operations.split(',') as Operation[]).flatMap((operation) =>
-      numbers(values.values).flatMap((valueBytes) =>
-        numbers(values.watchers).flatMap((watchers) =>
-          numbers(values.callers).map((callers) => ({ operation, callers, over, valueBytes, watchers })),
-        ),
-      ),
-    ),
-  );
+  return combineLoads(members === 1 ? { ...values, over: 'leader' } : values);
 }
 
 const settings = {
@@ -79,7 +67,7 @@ const settings = {
 };
 const versions = new Map<Kind, string>();
 const samples: Sample[] = [];
-for (const members of numbers(values.members)) {
+for (const members of values.members.split(',').map(Number)) {
   samples.push(...(await measurePlan({ members, loads: loads(members) }, settings, versions)));
 }
 const rows: Row[] = summarize(samples);

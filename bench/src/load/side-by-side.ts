@@ -91,6 +91,20 @@ const callersPerConnection = 10;
 const keyCount = 10_000;
 export const basePorts = { kvd: 23_790, etcd: 24_790 } as const;
 
+/** Returns every combination of the comma-separated values of these command-line options. */
+export function combineLoads(lists: Record<'over' | 'operations' | 'values' | 'watchers' | 'callers', string>): Load[] {
+  const numbers = (list: string): number[] => list.split(',').map(Number);
+  return (lists.over.split(',') as Load['over'][]).flatMap((over) =>
+    (lists.operations.split(',') as Operation[]).flatMap((operation) =>
+      numbers(lists.values).flatMap((valueBytes) =>
+        numbers(lists.watchers).flatMap((watchers) =>
+          numbers(lists.callers).map((callers) => ({ operation, callers, over, valueBytes, watchers })),
+        ),
+      ),
+    ),
+  );
+}
+
 /** Returns the servers to measure: `only` if given, otherwise etcd (if installed) and kvd. */
 export function serversToCompare(only: string | undefined): Kind[] {
   if (only !== undefined) return [only as Kind];
@@ -143,8 +157,9 @@ export async function compareServers(
 export async function compareNewServers(
   builds: readonly { readonly kind: Kind; readonly port: number; readonly program?: string }[],
   { members, loads }: Plan,
-  settings: Pick<Settings, 'rounds' | 'seconds' | 'directory' | 'isCold' | 'generator'>,
+  settings: Pick<Settings, 'rounds' | 'seconds' | 'directory' | 'isCold' | 'withTls' | 'generator'>,
 ): Promise<Sample[][][]> {
+  const certificate = settings.withTls ? makeCertificate(join(settings.directory, 'certificate')) : undefined;
   const samples = new Map(loads.map((load) => [load, builds.map((): Sample[] => [])]));
   for (let round = 0; round < settings.rounds; round++) {
     const order = builds.map((_, i) => (i + round) % builds.length);
@@ -153,7 +168,9 @@ export async function compareNewServers(
       try {
         for (const { kind, port, program } of order.map((build) => builds[build]!)) {
           const directory = join(settings.directory, `${kind}-${port}`);
-          servers.push(await Cluster.start({ kind, size: members, directory, port, electionTimeoutMs, program }));
+          servers.push(
+            await Cluster.start({ kind, size: members, directory, port, electionTimeoutMs, program, certificate }),
+          );
         }
         for (const [i, perBuild] of (await compareServers(servers, group, settings)).entries()) {
           for (const [position, sample] of perBuild.entries())

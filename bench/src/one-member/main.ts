@@ -1,5 +1,5 @@
 /**
- * Compares `text.get` and `text.put` of one embedded member, with and without `thread`, with
+ * Compares the calls of one embedded member, with and without `thread`, with
  * `node:sqlite` and with plain lmdb. All of them sync a put to disk before it completes. Each store
  * has its own process, and they alternate in short turns. Results are medians over the rounds.
  *
@@ -8,6 +8,9 @@
  *
  * It needs Node.js 22.13 or later. `--seconds` is the length of a turn, and `--warm-up` is in seconds
  * per store and load. Gets of 10,000 keys hit the read cache, and gets of a million keys miss it.
+ *
+ * get and put call `text.get` and `text.put`. Further operations, which run without lmdb, are json-get,
+ * get-many, map-10, map-10000, put-ttl, update, atomically and put-all.
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,6 +19,7 @@ import { parseArgs } from 'node:util';
 import { choose, millisOf, positiveInteger } from '../common/choose.ts';
 import { resultsDirectory, root, writeResults } from '../common/results.ts';
 import { Caller } from './caller.ts';
+import { operationNames, warmUpCallers } from './operations.ts';
 import { cachedKeyCount, formatOneMember, type Load, type OneMemberRow, type StoreName, stores } from './report.ts';
 import { loadSqlite } from './stores.ts';
 
@@ -31,7 +35,7 @@ const { values } = parseArgs({
     output: { type: 'string', default: resultsDirectory },
   },
 });
-const operations = choose('operation', values.operations, ['get', 'put'] as const);
+const operations = choose('operation', values.operations, operationNames);
 const callerCounts = values.callers.split(',').map((callers) => positiveInteger('--callers', callers));
 const keyCount = positiveInteger('--keys', values.keys);
 const roundCount = positiveInteger('--rounds', values.rounds);
@@ -42,12 +46,13 @@ loadSqlite();
 mkdirSync(values.directory, { recursive: true });
 const directory = mkdtempSync(join(values.directory, 'quorate-bench-one-member-'));
 const library = join(root, 'dist', 'quorate.js');
-const callers = new Map(stores.map((store) => [store, start(store)]));
+const hasLmdb = operations.every((operation) => operation === 'get' || operation === 'put');
+const callers = new Map(stores.filter((store) => hasLmdb || store !== 'lmdb').map((store) => [store, start(store)]));
 const rows: OneMemberRow[] = [];
 try {
   for (const operation of operations) {
-    // One caller alone makes too few calls to fill the read cache, or for V8 to optimize the write path.
-    for (const caller of callers.values()) await caller.run({ operation, callers: 100, durationMs: 2 * warmUpMs });
+    for (const caller of callers.values())
+      await caller.run({ operation, callers: warmUpCallers(operation), durationMs: 2 * warmUpMs });
     for (const count of callerCounts) rows.push(await measure({ operation, callers: count }));
   }
 } finally {
@@ -63,13 +68,14 @@ function start(name: StoreName): Caller {
 }
 
 async function measure(load: Load): Promise<OneMemberRow> {
-  const rates = { quorate: [] as number[], thread: [] as number[], sqlite: [] as number[], lmdb: [] as number[] };
+  const rates: Partial<Record<StoreName, number[]>> = {};
   const order = [...callers];
   for (const [, caller] of order) await caller.run({ ...load, durationMs: warmUpMs });
   for (let round = 0; round < roundCount; round++) {
     for (const [store, caller] of order) {
       const { calls, elapsedMs } = await caller.run({ ...load, durationMs: turnMs });
-      rates[store].push(Math.round((1_000 * calls) / elapsedMs));
+      rates[store] ??= [];
+      rates[store].push(Number(((1_000 * calls) / elapsedMs).toFixed(1)));
     }
     // Rotating the order keeps it from favoring one store.
     order.push(order.shift()!);

@@ -2,6 +2,7 @@
 import { count, times } from '../common/format.ts';
 import { markdownTable, median } from '../common/report.ts';
 import type { Turn } from './caller-process.ts';
+import { operations } from './operations.ts';
 
 export const stores = ['quorate', 'thread', 'sqlite', 'lmdb'] as const;
 export type StoreName = (typeof stores)[number];
@@ -30,7 +31,7 @@ const titles: Readonly<Record<StoreName, string>> = {
 export function formatOneMember(rows: readonly OneMemberRow[]): string {
   const columns = stores.filter((store) => rows.every(({ rates }) => store in rates));
   const lines = rows.map(({ operation, keyCount, callers, rates }) => [
-    `${operation}${describeKeys(operation, keyCount)}, ${callers === 1 ? 'one caller' : `${count(callers)} callers`}`,
+    `${operations[operation].title}${describeKeys(operation, keyCount)}, ${callers === 1 ? 'one caller' : `${count(callers)} callers`}`,
     ...columns.map((store) => {
       const rate = `${count(median(rates[store]!))}/s`;
       return store === 'sqlite' ? rate : `${rate} (${times(ratioToSqlite({ rates }, store))})`;
@@ -44,7 +45,7 @@ export function ratioToSqlite({ rates }: Pick<OneMemberRow, 'rates'>, store: Sto
 }
 
 function describeKeys(operation: Load['operation'], keyCount: number | undefined): string {
-  if (operation === 'put' || keyCount === undefined) return '';
+  if (operation !== 'get' || keyCount === undefined) return '';
   const outcome = keyCount <= cachedKeyCount ? ' (cache hits)' : keyCount >= uncachedKeyCount ? ' (cache misses)' : '';
   return ` of ${count(keyCount)} keys${outcome}`;
 }

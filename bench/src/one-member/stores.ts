@@ -1,4 +1,4 @@
-/** Opens the in-process stores that the `one-member` and `compare-embedded` benchmarks call. */
+/** Opens the in-process stores that the `one-member` and `compare` benchmarks call. */
 import { mkdirSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
@@ -24,6 +24,16 @@ export interface Store {
   get(key: string): unknown;
   put(key: string, value: string): unknown;
   putAll(entries: readonly [key: string, value: string][]): unknown;
+  /** Calls that parse and serialize their values. Plain lmdb has none. */
+  readonly json?: {
+    get(key: string): unknown;
+    getMany(keys: string[]): unknown;
+    map(prefix: string): unknown;
+    putWithTtl(key: string, value: unknown): unknown;
+    update(key: string, change: (value: unknown) => unknown): unknown;
+    /** Exchanges the values of two keys in one transaction. */
+    swap(one: string, other: string): unknown;
+  };
 }
 
 /** The part of `node:sqlite` that is used here. The type declarations of Node.js 20 lack it. */
@@ -34,6 +44,7 @@ interface SqliteModule {
     exec(sql: string): void;
     prepare(sql: string): {
       get(...values: string[]): { readonly value: string } | undefined;
+      all(...values: string[]): { readonly key: string; readonly value: string }[];
       run(...values: string[]): unknown;
     };
   };
@@ -56,14 +67,28 @@ export function loadSqlite(): SqliteModule {
 
 async function openMember(options: MemberOptions): Promise<Store> {
   const { library, dataDir, shared = false, thread, usesKvGet, peerPort } = options;
-  const { open } = (await import(pathToFileURL(library).href)) as typeof import('quorate');
+  const { atomically, open } = (await import(pathToFileURL(library).href)) as typeof import('quorate');
   const cluster = peerPort === undefined ? {} : { cluster: { members: { default: `http://127.0.0.1:${peerPort}` } } };
   const tuning = { quotaBackendBytes: 8 * 1024 ** 3 };
-  const { text, kv } = await open({ dataDir, shared, tuning, ...cluster, ...(thread ? { thread } : {}) });
+  const db = await open({ dataDir, shared, tuning, ...cluster, ...(thread ? { thread } : {}) });
+  const { text, json, kv } = db;
   return {
     get: usesKvGet ? (key) => kv.get(key) : (key) => text.get(key),
     put: (key, value) => text.put(key, value),
     putAll: (entries) => text.putAll(entries),
+    json: {
+      get: (key) => json.get(key),
+      getMany: (keys) => json.getMany(keys),
+      map: (prefix) => json.map(prefix),
+      putWithTtl: (key, value) => json.put(key, value, { ttl: 3_600 }),
+      update: (key, change) => json.update(key, change),
+      swap: (one, other) =>
+        atomically(db, async (txn) => {
+          const [first, second] = await Promise.all([txn.json.get(one), txn.json.get(other)]);
+          txn.json.put(one, second);
+          txn.json.put(other, first);
+        }),
+    },
   };
 }
 
@@ -78,13 +103,38 @@ function openSqlite(dataDir: string): Store {
   `);
   const select = db.prepare('SELECT value FROM kv WHERE key = ?');
   const upsert = db.prepare('INSERT INTO kv VALUES (?, ?) ON CONFLICT (key) DO UPDATE SET value = excluded.value');
+  const range = db.prepare('SELECT key, value FROM kv WHERE key >= ? AND key < ? ORDER BY key');
+  const get = (key: string): unknown => JSON.parse(select.get(key)!.value);
+  const put = (key: string, value: unknown): unknown => upsert.run(key, JSON.stringify(value));
+  const transaction = (work: () => void): void => {
+    db.exec('BEGIN');
+    work();
+    db.exec('COMMIT');
+  };
   return {
     get: (key) => select.get(key)?.value,
     put: (key, value) => upsert.run(key, value),
-    putAll(entries) {
-      db.exec('BEGIN');
-      for (const [key, value] of entries) upsert.run(key, value);
-      db.exec('COMMIT');
+    putAll: (entries) =>
+      transaction(() => {
+        for (const [key, value] of entries) upsert.run(key, value);
+      }),
+    json: {
+      get,
+      getMany: (keys) => keys.map(get),
+      map(prefix) {
+        const map = new Map<string, unknown>();
+        for (const { key, value } of range.all(prefix, `${prefix}~`)) map.set(key, JSON.parse(value));
+        return map;
+      },
+      // SQLite has no expiry.
+      putWithTtl: put,
+      update: (key, change) => transaction(() => put(key, change(get(key)))),
+      swap: (one, other) =>
+        transaction(() => {
+          const [first, second] = [get(one), get(other)];
+          put(one, second);
+          put(other, first);
+        }),
     },
   };
 }

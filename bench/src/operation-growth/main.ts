@@ -2,9 +2,10 @@
  * Runs each public operation and recipe at sizes n and 10n against one member, and reports the CPU
  * time and the heap allocations per operation. An operation that scales costs the same at both.
  *
- *   npm run bench -- operation-growth [--only withLock,job]
+ *   npm run bench -- operation-growth [--only withLock,job] [--pages]
  *
- * `--only` selects the scenarios whose name contains one of the words.
+ * `--only` selects the scenarios whose name contains one of the words. `--pages` instead
+ * measures pages in both directions, in prefixes of 20,000 and 200,000 keys.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -19,12 +20,13 @@ import { lockScenarios } from './lock-scenarios.ts';
 import { recipeScenarios } from './recipe-scenarios.ts';
 import { type Cost, formatOperationGrowth, type OperationGrowthRow } from './report.ts';
 import { repeat, type Scenario } from './scenario.ts';
-import { storeScenarios } from './store-scenarios.ts';
+import { pageScenarios, storeScenarios } from './store-scenarios.ts';
 import { readUsage, type Usage } from './usage.ts';
 
 const { values } = parseArgs({
   options: {
     only: { type: 'string', default: '' },
+    pages: { type: 'boolean', default: false },
     directory: { type: 'string', default: tmpdir() },
     output: { type: 'string', default: resultsDirectory },
   },
@@ -41,7 +43,7 @@ const words = values.only.split(',');
 const rows: OperationGrowthRow[] = [];
 try {
   await member.start();
-  for (const scenario of [...storeScenarios, ...lockScenarios, ...recipeScenarios]) {
+  for (const scenario of values.pages ? pageScenarios : [...storeScenarios, ...lockScenarios, ...recipeScenarios]) {
     if (!words.some((word) => scenario.operation.includes(word))) continue;
     rows.push(await measure(scenario));
     process.stderr.write(`${formatOperationGrowth(rows).split('\n').at(-1)}\n`);

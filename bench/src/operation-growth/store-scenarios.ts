@@ -111,6 +111,15 @@ export const storeScenarios: readonly Scenario[] = [
   },
 ];
 
+/** Pages that continue from different positions in a large prefix. */
+export const pageScenarios: readonly Scenario[] = [false, true].map((reverse) => ({
+  ...amongKeys(`${reverse ? 'descending' : 'ascending'} page of 100 keys`, async ({ client }, i) => {
+    const page = await client.json.map('data/', { after: `data/${2_000 + i}`, limit: 100, reverse });
+    if (page.size !== 100) throw new Error(`a page has ${page.size} keys`);
+  }),
+  size: 20_000,
+}));
+
 /** A scenario that samples an operation on a full prefix. */
 function amongKeys(operation: string, call: (trial: Trial, i: number) => Promise<unknown>): Scenario {
   const run = async (trial: Trial): Promise<void> => {
