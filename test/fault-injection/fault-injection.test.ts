@@ -6,7 +6,7 @@ import { StepResult } from './results.ts';
 import { steps } from './steps.ts';
 
 test('publishes only the chosen tallies', () => {
-  const result = new StepResult(['clusters']);
+  const result = new StepResult({ tallies: ['clusters'] });
   result.addOutput('tally {"clusters":2,"pages read":7}\n');
   expect(String(result)).toBe('passed; 2 clusters');
 });
@@ -32,17 +32,27 @@ test('the verdict shows skipped tests and failures', () => {
   expect(result.verdict).toBe('failed');
 });
 
-test('the page shows the dated verdict of each step, and none of its figures', () => {
-  const row = {
-    result: '4,321 kills',
-    argument: 'kills=4321',
-    run: 'commit 4321abcd (1.0.0), 2027-01-05; 4 cores (EPYC)',
-  };
-  const page = pageText({ kills: { ...row, verdict: 'failed' }, raft: { ...row, verdict: 'passed' } });
-  expect(page).toMatch(/^\| processes killed under load \|.* \| \*\*failed\*\* \(1\.0\.0, 2027-01-05\) \|$/m);
-  expect(page).toMatch(/^\| randomized Raft histories \|.* \| passed \(1\.0\.0, 2027-01-05\) \|$/m);
-  expect(page).toMatch(/^\| disk faults and power failures \|.* \| not run \|$/m);
-  expect(page.replaceAll('(1.0.0, 2027-01-05)', '')).not.toMatch(/\d/);
+test.each(['planted', 'mutants'])('%s reports a score, and never that it passed', (id) => {
+  const result = new StepResult(steps.find((step) => step.id === id));
+  result.addOutput('fleet: found 0 of 4\nsummary found 0 of 24\n');
+  expect([result.verdict, String(result)]).toEqual([undefined, 'found 0 of 24']);
+  result.failures.push('run');
+  expect([result.verdict, String(result)]).toEqual(['failed', 'failed: `run`; found 0 of 24']);
+});
+
+test('the page shows each result with its sample size and its commit', () => {
+  const commit = '4321abcd (1.0.0), 2027-01-05';
+  const run = `commit ${commit}; 4 cores (EPYC)`;
+  const page = pageText({
+    kills: { result: 'failed: `run`; 42 kills', argument: 'kills=40', run },
+    raft: { result: 'passed', argument: 'raft=2000', run },
+    planted: { result: 'found 3 of 9', argument: 'planted=60', run },
+  });
+  const rowOf = (name: string): string | undefined => page.split('\n').find((line) => line.startsWith(`| ${name} |`));
+  expect(rowOf('processes killed under load')).toContain(`| **failed**: \`run\`; 42 kills | ${commit} |`);
+  expect(rowOf('randomized Raft histories')).toContain(`| passed; histories: 2,000 | ${commit} |`);
+  expect(rowOf('planted bugs')).toContain(`| found 3 of 9 | ${commit} |`);
+  expect(rowOf('disk faults and power failures')).toContain('| not run |');
 });
 
 test('the published page matches the results file; REWRITE=1 regenerates it', () => {

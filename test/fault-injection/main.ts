@@ -74,7 +74,7 @@ async function runPlan(): Promise<void> {
 
 async function runStep(planned: PlannedStep, endMs: number, tested: string): Promise<StepResult> {
   const { step } = planned;
-  const result = new StepResult(step.tallies);
+  const result = new StepResult(step);
   const batches = batchesOf(planned, { seed, jobs }, () => Date.now() >= endMs);
   const drain = async (): Promise<void> => {
     for (const batch of batches) {
@@ -102,7 +102,7 @@ async function runBatch(step: Step, batch: Batch, result: StepResult): Promise<v
   result.addOutput(readFileSync(log, 'utf8'));
   if (code !== 0) result.failures.push(command);
   const seconds = Math.round((Date.now() - startedMs) / 1_000);
-  console.log(`${step.id}, seed ${batch.seed}: ${code === 0 ? 'passed' : 'FAILED'} in ${seconds} s`);
+  console.log(`${step.id}, seed ${batch.seed}: ${code === 0 ? 'finished' : 'FAILED'} in ${seconds} s`);
 }
 
 function savedRowPath({ id }: Step): string {

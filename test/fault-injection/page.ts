@@ -1,10 +1,10 @@
-/** Generates docs/fault-injection.md from the published results. The page shows no figures. */
+/** Generates docs/fault-injection.md from the published results. */
 import type { Verdict } from './results.ts';
-import { steps } from './steps.ts';
+import { type Step, steps } from './steps.ts';
 
 /** The last published run of a step. */
 export interface Row {
-  readonly verdict: Verdict;
+  readonly verdict?: Verdict | undefined;
   /** The counts of the run, and the command that reproduces each failure. */
   readonly result: string;
   /** The step and its size, as on the command line. */
@@ -24,31 +24,47 @@ const introduction = `# Fault-injection results
 
 quorate's [guarantees](guarantees.md) are tested by crashing members, cutting connections and failing disks at random.
 Some tests use real processes and disks. Others use a deterministic simulator, which runs the same code with a simulated
-network, disk and clock, and can replay any failure from its seed. Two more put bugs into the source on purpose, to check
-that the tests notice. Shorter versions [run on every change](internals/checks.md).
+network, disk and clock, and can replay any failure from its seed. Shorter versions [run on every change](internals/checks.md).
 
-Each verdict names the version and the date of the test's last published run. The
-[results file](internals/fault-injection-results.json) has the commit, size and seed of each run, so that you can
-[repeat it](internals/testing.md#fault-injection).`;
+Each result is from the test's last published run, and applies only to that commit. The
+[results file](internals/fault-injection-results.json) has the seed and the host of each run, so that you can
+[repeat it](internals/testing.md#fault-injection). For a short check in a checkout, run
+[\`npm run test:crash\` or \`npm run sim\`](simulation.md#testing-quorate-itself).`;
+
+const scoresIntroduction = `## How many bugs the tests find
+
+These runs put known bugs into the source on purpose. The scores are lower for bugs that the tests were not written for:
+see the [independent bugs](internals/simulator-search.md#planted-bugs) and the [generated mutants](internals/simulator-search.md#generated-mutants).`;
 
 const caveats = `## What these tests do not show
 
 Randomized tests can find bugs, but cannot prove their absence. They can miss serious bugs,
-including store corruption. Long simulator runs [still find new failures](internals/simulator-search.md#running-seeds). The simulator
-misses some of the planted bugs that it was tuned on, and [many of those that it was not](internals/simulator-search.md#planted-bugs).
+including store corruption. Long simulator runs [still find new failures](internals/simulator-search.md#running-seeds).
 All members run on one host, so the tests do not cover real network hardware.`;
 
 export function pageText(rows: Rows): string {
-  const lines = steps.map(({ id, name, injects, checks }) => {
-    const row = rows[id];
-    return [name, injects, checks, row === undefined ? 'not run' : datedVerdict(row)];
-  });
-  const head = ['test', 'what is injected', 'what is checked', 'verdict'];
-  const table = [head, head.map(() => '---'), ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
-  return `${introduction}\n\n${table}\n\n${caveats}\n`;
+  const tests = steps.filter(({ isScore }) => !isScore);
+  const scores = steps.filter(({ isScore }) => isScore);
+  const sections = [
+    introduction,
+    table(['what is checked', 'result'], tests, rows),
+    scoresIntroduction,
+    table(['what is measured', 'score'], scores, rows),
+    caveats,
+  ];
+  return `${sections.join('\n\n')}\n`;
 }
 
-function datedVerdict({ verdict, run }: Row): string {
-  const [, version, date] = /\(([^)]+)\), ([\d-]+);/.exec(run)!;
-  return `${verdict === 'failed' ? '**failed**' : verdict} (${version}, ${date})`;
+function table(titles: readonly string[], listed: readonly Step[], rows: Rows): string {
+  const head = ['test', 'what is injected', ...titles, 'commit'];
+  const lines = listed.map((step) => [step.name, step.injects, step.checks, ...resultCells(step, rows[step.id])]);
+  return [head, head.map(() => '---'), ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+}
+
+function resultCells({ unit, isScore, tallies }: Step, row: Row | undefined): string[] {
+  if (row === undefined) return ['not run', ''];
+  // Scores and tallies already state their sample size.
+  const needsSize = unit !== undefined && !isScore && tallies === undefined;
+  const size = needsSize ? `; ${unit}: ${Number(row.argument.split('=')[1]).toLocaleString('en-US')}` : '';
+  return [row.result.replace(/^failed/, '**failed**') + size, /^commit ([^;]+)/.exec(row.run)![1]!];
 }

@@ -1,4 +1,5 @@
 /** Aggregates the result of a step from the output of its batches, and describes it. */
+import type { Step } from './steps.ts';
 
 export type Verdict = 'passed' | 'passed, with skipped tests' | 'failed';
 
@@ -12,18 +13,17 @@ export class StepResult {
   readonly #summaries: string[] = [];
   readonly #counts = new Map<string, number>();
   readonly #timesMs = new Map<string, number[]>();
-  readonly #tallies: readonly string[] | undefined;
+  readonly #step: Pick<Step, 'tallies' | 'isScore'>;
 
-  /** If `tallies` is set, other counts are ignored. */
-  constructor(tallies?: readonly string[]) {
-    this.#tallies = tallies;
+  constructor(step: Pick<Step, 'tallies' | 'isScore'> = {}) {
+    this.#step = step;
   }
 
   /** Adds what the tests printed with `tally` and `summarize`, and the number of skipped tests. */
   addOutput(output: string): void {
     for (const [, json] of output.matchAll(/^(?:.*\s)?tally (\{.*\})$/gm)) {
       for (const [name, value] of Object.entries(JSON.parse(json!) as Record<string, number | number[]>)) {
-        if (this.#tallies?.includes(name) === false) continue;
+        if (this.#step.tallies?.includes(name) === false) continue;
         if (typeof value === 'number') this.#count(name, value);
         else this.#timesMs.set(name, [...(this.#timesMs.get(name) ?? []), ...value]);
       }
@@ -33,15 +33,18 @@ export class StepResult {
     if (skippedCount > 0) this.#count(skippedTally, skippedCount);
   }
 
-  get verdict(): Verdict {
+  /** A score has no verdict, unless its command failed. */
+  get verdict(): Verdict | undefined {
     if (this.failures.length > 0) return 'failed';
+    if (this.#step.isScore) return undefined;
     return this.#counts.has(skippedTally) ? 'passed, with skipped tests' : 'passed';
   }
 
   toString(): string {
     const failed = this.failures.map((command) => `\`${command}\``).join(', ');
+    const success = this.#step.isScore ? '' : 'passed';
     const parts = [
-      failed === '' ? 'passed' : `failed: ${failed}`,
+      failed === '' ? success : `failed: ${failed}`,
       ...this.#summaries,
       [...this.#counts].map(([name, total]) => `${total.toLocaleString('en-US')} ${name}`).join(', '),
       ...[...this.#timesMs].map(([name, values]) => `${name}: ${percentiles(values)}`),

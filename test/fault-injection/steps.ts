@@ -17,6 +17,8 @@ export interface Step {
   readonly injects: string;
   /** What must hold for the step to pass. */
   readonly checks: string;
+  /** Whether the step measures the tests instead of the product. Its result is then a score, without a verdict. */
+  readonly isScore?: true;
   /** What a size counts. A step without a unit accepts no size. */
   readonly unit?: string;
   /** The default size, which is also the maximum of one batch unless the step runs `once`. */
@@ -33,8 +35,9 @@ export const steps: readonly Step[] = [
   {
     id: 'planted',
     name: 'planted bugs',
-    injects: 'known kinds of bugs, planted in the source one at a time',
-    checks: 'a seed that finds one passes without it',
+    injects: 'bugs that were known while the simulator was tuned, one at a time',
+    checks: 'how many of them the simulator finds',
+    isScore: true,
     unit: 'seconds of CPU time per bug',
     size: 60,
     runs: 'once',
@@ -43,8 +46,9 @@ export const steps: readonly Step[] = [
   {
     id: 'mutants',
     name: 'mutation testing',
-    injects: 'small, deliberate mistakes in the source',
-    checks: 'a test fails for each one',
+    injects: 'selected bugs, each paired with the test that should find it',
+    checks: 'how many of those tests fail',
+    isScore: true,
     unit: 'maximum number of mutants, sampled at random',
     size: 1_000,
     runs: 'once',
