@@ -14,6 +14,7 @@ import { takeHits } from './hits.ts';
 import { Reach } from './reach.ts';
 import { startSeedMonitor } from './seed-monitor.ts';
 import { SeedRunner, type SimModule } from './seed-runner.ts';
+import { describeSearch, undirectedNotice } from './summary.ts';
 
 const { kindsFor, seedKinds, workloadTypes } = built;
 const root = process.cwd();
@@ -75,6 +76,8 @@ const totals = new Map([
   ['clusters', 0],
   ['failures', 0],
 ]);
+const faults = new Map<string, number>();
+const replays: string[] = [];
 // Faults cause thousands of errors, and only the replay of one seed prints a stack.
 if (single === undefined) Error.stackTraceLimit = 0;
 const announce = startSeedMonitor(hangSeconds);
@@ -91,14 +94,19 @@ for (let seed = first; seed < first + count && cpuSeconds() < (cpuLimit ?? Infin
   reach.add(next, takeHits());
   if (!(result instanceof Error)) {
     for (const [name, value] of result.tallies) add(name, value);
+    for (const [name, value] of result.faults) add(name, value, faults);
     sometimes.add(result.sometimes);
     continue;
   }
   add('failures', 1);
   process.exitCode = 1;
   console.log(`seed ${label} failed: ${result.violation.split('\n')[0]}`);
-  if (flags['keep-going'] === true) continue;
+  if (flags['keep-going'] === true) {
+    replays.push(sim.replayCommand(result.options));
+    continue;
+  }
   const smallest = flags['no-shrink'] === true || only !== undefined ? result : await sim.shrinkSeed(result);
+  replays.push(sim.replayCommand(smallest.options));
   console.log(`\n${smallest.message}\n`);
   if (single !== undefined) console.log(smallest.cause);
   break;
@@ -111,6 +119,7 @@ for (const violation of sometimes.violations()) {
   process.exitCode = 1;
 }
 tally({ ...Object.fromEntries(totals), 'CPU seconds': Number(cpuSeconds().toFixed(1)) });
+printSummary();
 
 function parseFlags() {
   const numbers = {
@@ -177,11 +186,29 @@ function printCoverage(points: readonly SourcePoint[]): void {
   console.log([...unreachedLines(listed, reach), coverageTable(points, reach)].join('\n'));
 }
 
+function printSummary(): void {
+  const seeds = totals.get('clusters')!;
+  const virtualSeconds = totals.get('virtual seconds') ?? 0;
+  const unreachedCount = sometimes.violations().length;
+  console.log(
+    `\n${describeSearch({ seeds, cpuSeconds: cpuSeconds(), replays, unreachedCount, faults, virtualSeconds })}`,
+  );
+  const hasStoppedAtFailure = replays.length > 0 && flags['keep-going'] !== true;
+  if (changed === undefined || single !== undefined || hasStoppedAtFailure) return;
+  const notice = undirectedNotice(
+    seeds,
+    runner.targets,
+    reach.weightsFor(changed),
+    seeds < count ? 'cpu-seconds' : 'seeds',
+  );
+  if (notice !== undefined) console.log(notice);
+}
+
 function reject(message: string): never {
   console.error(`${message}\n\n${usage}`);
   process.exit(2);
 }
 
-function add(name: string, value: number): void {
-  totals.set(name, (totals.get(name) ?? 0) + value);
+function add(name: string, value: number, sums: Map<string, number> = totals): void {
+  sums.set(name, (sums.get(name) ?? 0) + value);
 }

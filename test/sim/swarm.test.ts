@@ -67,12 +67,12 @@ test('shrinks a failure to the fault that causes it, and prints the timeline and
   await expect(runSeed(options)).rejects.toThrow(message);
 });
 
-test('the command prints a tally, and rejects invalid options', () => {
+test('the command prints a tally and a summary, and rejects invalid options', () => {
   const main = fileURLToPath(new URL('../dist/sim/main.js', import.meta.url));
   const run = (...flags: string[]) => spawnSync(process.execPath, [main, ...flags], { encoding: 'utf8' });
   expect(run('--seed', '1', '--workload', 'kv', '--only', 'kv')).toMatchObject({
     status: 0,
-    stdout: expect.stringMatching(/\ntally \{"clusters":1,"failures":0,.*\}\n$/),
+    stdout: expect.stringMatching(/\ntally \{"clusters":1,"failures":0,.*\}\n\nRan 1 seed .*: 1 passed, 0 failed\.\n/),
   });
   expect(run('--seeds', 'many')).toMatchObject({ status: 2, stderr: expect.stringContaining('--seeds must be') });
   const typo = run('--seed', '1', '--only', 'typo');
