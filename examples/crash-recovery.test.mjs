@@ -15,7 +15,7 @@ async function saveOrder(db, { id, item }) {
 }
 
 async function keepsAcknowledgedOrders(orders, seed) {
-  await simulate({
+  const report = await simulate({
     embedded: true,
     seed,
     seeds: 5,
@@ -35,6 +35,7 @@ async function keepsAcknowledgedOrders(orders, seed) {
         assert.equal(await db.text.get(`order/${id}`), item, 'an order was lost');
     },
   });
+  console.log(report);
 }
 
 test('every acknowledged order survives a crash', () => {

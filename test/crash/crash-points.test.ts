@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CrashPointName, SeededRandom } from '@quorate/base';
-import { scaled, testSeed } from '@quorate/base/testing';
+import { countFault, scaled, testSeed } from '@quorate/base/testing';
 import { afterEach, describe, expect, test } from 'vitest';
 import { RawClient } from '../support/clients/raw-client.ts';
 import { crashPointsAt, crashSites } from '../support/cluster/crash-table.ts';
@@ -78,6 +78,7 @@ async function expectKilled(spec: string, member: KvdProcess): Promise<void> {
   const alive = new Promise<string>((resolve) => setTimeout(resolve, 10_000, 'still alive').unref());
   const end = await Promise.race([member.exited(), alive]);
   expect(end, `${spec}\n${member.log().slice(-3_000)}`).toBe('SIGKILL');
+  countFault('SIGKILLs');
 }
 
 /** Starts the member and compares its store with the ledger. */
@@ -170,6 +171,7 @@ function tearLastGroup(member: KvdProcess, value: string, random: SeededRandom):
   const torn = sectors.filter((_, i) => i === 0 || random.below(2) === 0);
   for (const at of torn) bytes.fill(0, at, at + sectorBytes);
   writeFileSync(segment, bytes);
+  countFault('torn WAL writes');
   return true;
 }
 

@@ -4,7 +4,8 @@
  */
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { scaled } from '@quorate/base/testing';
+import { SeededRandom } from '@quorate/base';
+import { countFault, scaled, testSeed } from '@quorate/base/testing';
 import { afterAll, expect, test } from 'vitest';
 import { RawClient } from '../support/clients/raw-client.ts';
 import { leaderOf } from '../support/cluster/storm.ts';
@@ -12,6 +13,7 @@ import { KvdCluster, waitFor } from '../support/servers/kvd-process.ts';
 import { tally } from '../support/tally.ts';
 
 const kills = scaled(30);
+const random = new SeededRandom(testSeed());
 const callers = 8;
 /** Pause between two calls of one caller. */
 const pauseMs = 10;
@@ -79,17 +81,18 @@ async function nextAckAfter(load: Load, timeMs: number): Promise<number> {
  * acknowledged write.
  */
 async function killRound(cluster: KvdCluster, load: Load, round: number): Promise<number | undefined> {
-  const kind = ['leader', 'random', 'all'][round % 3]!;
+  const kind = (['the leader', 'a random member', 'all members'] as const)[round % 3]!;
   const leader = await leaderOf(cluster);
   const victims =
-    kind === 'leader'
+    kind === 'the leader'
       ? [leader]
-      : kind === 'all'
+      : kind === 'all members'
         ? cluster.members
-        : [cluster.members[round % cluster.members.length]!];
+        : [cluster.members[random.below(cluster.members.length)]!];
   const killedAt = performance.now();
   await Promise.all(victims.map((victim) => victim.kill('SIGKILL')));
-  const recoveredMs = kind === 'leader' ? (await nextAckAfter(load, killedAt)) - killedAt : undefined;
+  countFault(`SIGKILLs of ${kind}`);
+  const recoveredMs = kind === 'the leader' ? (await nextAckAfter(load, killedAt)) - killedAt : undefined;
   for (const victim of victims) victim.start();
   await nextAckAfter(load, performance.now());
   await Promise.all(victims.map((victim) => victim.healthy()));

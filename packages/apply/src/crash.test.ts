@@ -3,7 +3,7 @@
  */
 import { type Backend, MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError, type CrashPoints, SimulatedCrash } from '@quorate/base';
-import { scaled } from '@quorate/base/testing';
+import { countFault, scaled } from '@quorate/base/testing';
 import { type Entry, EntryType, InternalRaftRequest, PutRequest } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -83,6 +83,7 @@ async function live(log: readonly Entry[], fate: Fate, batch: number): Promise<M
     }
   } catch (error) {
     if (!isCrash(error)) throw error;
+    countFault('crashes at a store operation or crash point');
   }
   return stores.durableCopy();
 }
@@ -123,7 +124,7 @@ test('a crash at any operation leaves a log prefix applied, and replay reaches t
     { numRuns: runs },
   );
   expect(deaths).toBeGreaterThan(6 * runs);
-}, 60_000);
+});
 
 test('writes the index exactly once per call', async () => {
   await fc.assert(
@@ -182,6 +183,7 @@ test('a power failure during commits also leaves a log prefix applied', async ()
         await commitsFinished();
       }
       stores.crash({ keepUnflushed });
+      countFault('power failures');
       const restarted = await open({ backend: await stores.open('db') });
       expect(restarted.describe()).toBe(states[restarted.loop.appliedIndex]);
       restarted.loop.apply(log);
@@ -190,7 +192,7 @@ test('a power failure during commits also leaves a log prefix applied', async ()
     }),
     { numRuns: scaled(100) },
   );
-}, 60_000);
+});
 
 test('two members that apply the same log store identical bytes, regardless of the proposer', async () => {
   await fc.assert(
@@ -208,7 +210,7 @@ test('two members that apply the same log store identical bytes, regardless of t
     }),
     { numRuns: scaled(100) },
   );
-}, 60_000);
+});
 
 test('a restart between any two entries changes nothing', async () => {
   await fc.assert(
@@ -220,9 +222,10 @@ test('a restart between any two entries changes nothing', async () => {
         machine.settle();
         await machine.commit();
         machine = await machine.afterCrash({ leases: knownLeases });
+        countFault('restarts');
         expect(machine.describe()).toBe(states[i + 1]);
       }
     }),
     { numRuns: scaled(40) },
   );
-}, 60_000);
+});

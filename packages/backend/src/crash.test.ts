@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { SeededRandom } from '@quorate/base';
+import { countFault, testSeed } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { batchIn, faultIn } from './testing/batches.ts';
 import { quietFactory } from './testing/quiet-factory.ts';
@@ -60,6 +61,7 @@ async function runChild(
   });
   await new Promise((resolve) => run.once('close', resolve));
   clearTimeout(killing);
+  if (run.signalCode === 'SIGKILL') countFault('SIGKILLs during commits or defragmentation');
   const last = (word: string): number => Number(output.match(new RegExp(`.*^${word} (\\d+)$`, 'ms'))?.[1] ?? 0);
   return { begun: last('begin'), done: last('done'), output };
 }
@@ -77,7 +79,7 @@ async function examine(directory: string): Promise<{ batch: number; fault: strin
 
 describe('the lmdb store after its process is killed', () => {
   test(`keeps every completed batch and no partial one across ${kills} kills during commits`, async () => {
-    const random = new SeededRandom(Date.now());
+    const random = new SeededRandom(testSeed(Date.now()));
     const directory = join(root, 'killed');
     let survived = 0;
     for (let i = 0; i < kills; i++) {
@@ -152,6 +154,7 @@ test('a full disk fails the commit and all later ones, the process exits, and th
   expect(printed, 'what lmdb prints itself').toBe('');
   expect(output).toMatch(/^failed cannot write backend: .+$/m);
   expect(output).toMatch(/^then rejected: cannot write backend: .+$/m);
+  countFault('full disks');
   expect(run.exitCode).toBe(0);
   expect([done > 2, begun]).toEqual([true, done + 1]);
   expect(await examine(directory)).toEqual({ batch: done, fault: undefined });

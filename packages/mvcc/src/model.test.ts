@@ -1,6 +1,6 @@
 /** Compares the store with a naive model across random operations, restarts and crashes. */
 import { buckets } from '@quorate/backend';
-import { scaled } from '@quorate/base/testing';
+import { countFault, scaled } from '@quorate/base/testing';
 import { KvError } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -102,6 +102,7 @@ class Pair {
       case 'commit':
         return fixture.commit();
       case 'crash':
+        countFault('crashes');
         this.model = this.committed.clone();
         this.forgetSession();
         await fixture.crash(() => {
@@ -313,7 +314,7 @@ describe('Store', () => {
       ),
       { numRuns: scaled(150) },
     );
-  }, 60_000);
+  });
 });
 
 test('a stored row decodes to the value that was put', async () => {

@@ -5,7 +5,7 @@
  */
 
 import { FatalError, MemoryDisk, SeededRandom } from '@quorate/base';
-import { scaled } from '@quorate/base/testing';
+import { countFault, scaled } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { FaultDisk, PowerFailure } from './testing/fault-disk.ts';
@@ -16,6 +16,11 @@ import { verifyWal } from './verify.ts';
 import { Wal } from './wal.ts';
 
 const numRuns = scaled(300);
+
+function losePower(memory: MemoryDisk, random: SeededRandom): void {
+  memory.crash(random);
+  countFault('power failures');
+}
 
 /**
  * Runs one process lifetime: open or create, write, crash. Returns the states that recovery may
@@ -55,7 +60,8 @@ test('loses no acknowledged entry and invents none across repeated crashes', asy
         possible = await live(disk, random, possible);
         disk.kill();
         // If only the process crashes, all written data survives, whether synced or not.
-        if (random.below(4) !== 0) memory.crash(random);
+        if (random.below(4) !== 0) losePower(memory, random);
+        else countFault('process crashes');
       }
       const options = walOptions(memory, { random });
       if (!(await Wal.exists(options))) {
@@ -68,7 +74,7 @@ test('loses no acknowledged entry and invents none across repeated crashes', asy
       expect(report.tornBytes).toBe(recovery.tornBytes);
       // Entries returned by open() must be durable, even if they were only in the page cache
       // before.
-      memory.crash(random);
+      losePower(memory, random);
       expect(wal.durableIndex).toBe(wal.lastIndex);
       const again = await Wal.open(options);
       expect(LogModel.of(again.recovery).toString()).toBe(LogModel.of(recovery).toString());
@@ -102,7 +108,7 @@ describe('power failure at every disk operation of', () => {
             () => false,
           );
           disk.kill();
-          disk.memory.crash(new SeededRandom(seed));
+          losePower(disk.memory, new SeededRandom(seed));
           await check(new FaultDisk(disk.memory), isDone);
         }
       }
@@ -240,10 +246,11 @@ test('recovery after a failed sync makes data that was only in the page cache du
       };
       wal.append(undefined, entries(4, 3, 500));
       await expect(wal.sync()).rejects.toThrow('EIO');
+      countFault('failed syncs');
       disk.kill();
       const { recovery } = await Wal.open(walOptions(disk.memory, { random }));
       expect(outline(recovery.entries)).toEqual(outline(entries(1, 6, 500)));
-      disk.memory.crash(random);
+      losePower(disk.memory, random);
       const { recovery: again } = await Wal.open(walOptions(disk.memory, { random }));
       expect(outline(again.entries)).toEqual(outline(entries(1, 6, 500)));
     }),

@@ -515,6 +515,7 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     const [broken, correct] = await Promise.all([outputOf('hasty', hasty), outputOf('durable', source)]);
     expect(broken.code).toBe(1);
     expect(broken.stdout).toMatch(/failed with \d+ faults?: an order was lost/);
+    expect(correct.stdout).toMatch(/seeds: 5, faults: [1-9]/);
     expect(correct.code).toBeUndefined();
     expect(correct.stdout).toMatch(/^# pass 1$/m);
   });

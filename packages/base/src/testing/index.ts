@@ -1,4 +1,5 @@
 /** Helpers for the tests of all packages. Not part of the published package. */
+export { countFault, type FaultCounts, takeFaultCounts } from './fault-counts.ts';
 export { fillThreadPool } from './full-pool.ts';
 export { fuzz, fuzzing } from './fuzz.ts';
 export { ManualClock, settled } from './manual-clock.ts';
