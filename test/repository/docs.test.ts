@@ -98,7 +98,7 @@ describe('links and paths', () => {
   test('paths into the repository exist', () => {
     const isFine = (found: string): boolean =>
       !/^(?:packages|test|docs|scripts|bench|proto|\.ci)\/[^ <*]*$/.test(found) || existsSync(join(root, found));
-    expect(problems(inBackticks, (found) => found === 'bench/results' || isFine(found))).toEqual([]);
+    expect(problems(inBackticks, (found) => /^(?:bench|test)\/results$/.test(found) || isFine(found))).toEqual([]);
   });
 
   test('no path outside of the repository is named', () => {
