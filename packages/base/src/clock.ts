@@ -7,6 +7,8 @@
 export interface Timer {
   /** Cancels the callback. Idempotent, and safe to call after the timer has fired. */
   cancel(): void;
+  /** Lets the process exit while the timer is pending, as in Node.js. Virtual clocks omit it. */
+  unref?(): void;
 }
 
 /** Provides the current time and schedules callbacks. */

@@ -14,6 +14,7 @@ interface Pending {
   readonly scope: AsyncResource;
   /** The real timer, which fires if the clock is not advanced first. */
   timer: Timer;
+  isUnreferenced?: true;
 }
 
 /** The clock advances in at least 1,000 steps of at most one second. A day takes a few seconds. */
@@ -53,13 +54,17 @@ export class TestClock implements Clock {
       atMs: this.nowMs() + delayMs,
       fn,
       scope: new AsyncResource('QuorateTestTimer'),
-      timer: this.#arm(delayMs, () => this.#fire(pending)),
+      timer: nodeClock.after(delayMs, () => this.#fire(pending)),
     };
     this.#pending.add(pending);
     return {
       cancel: () => {
         pending.timer.cancel();
         this.#pending.delete(pending);
+      },
+      unref: () => {
+        pending.isUnreferenced = true;
+        pending.timer.unref?.();
       },
     };
   }
@@ -87,12 +92,9 @@ export class TestClock implements Clock {
     // Rearm the remaining timers, which are now due sooner in real time.
     for (const pending of this.#pending) {
       pending.timer.cancel();
-      pending.timer = this.#arm(pending.atMs - this.nowMs(), () => this.#fire(pending));
+      pending.timer = nodeClock.after(pending.atMs - this.nowMs(), () => this.#fire(pending));
+      if (pending.isUnreferenced) pending.timer.unref?.();
     }
-  }
-
-  #arm(delayMs: number, fn: () => void): Timer {
-    return nodeClock.after(delayMs, fn);
   }
 
   /** Fires the due timers. Any timers that they start wait for the next step. */

@@ -66,6 +66,7 @@ class NodeTimer implements Timer {
   readonly #fn: () => void;
   readonly #onTimeout = (): void => this.#wake();
   #timeout: NodeJS.Timeout;
+  #isUnreferenced = false;
 
   constructor(timers: Timers, dueMs: number, fn: () => void) {
     this.#timers = timers;
@@ -78,10 +79,16 @@ class NodeTimer implements Timer {
     this.#timers.clearTimeout(this.#timeout);
   }
 
+  unref(): void {
+    this.#isUnreferenced = true;
+    this.#timeout.unref();
+  }
+
   #sleep(): NodeJS.Timeout {
     // On a busy host the deadline may have passed, and Node.js warns about negative delays.
     const leftMs = Math.max(0, Math.ceil(this.#dueMs - this.#timers.nowMs()));
-    return this.#timers.setTimeout(this.#onTimeout, Math.min(leftMs, timeoutMsMax));
+    const timeout = this.#timers.setTimeout(this.#onTimeout, Math.min(leftMs, timeoutMsMax));
+    return this.#isUnreferenced ? timeout.unref() : timeout;
   }
 
   #wake(): void {

@@ -3,7 +3,6 @@
  * retries and deadlines. A request is encoded once, before the call returns.
  */
 import type { Clock, Random } from '@quorate/base';
-import { backgroundClock } from '@quorate/base/node';
 import {
   type AnyMethod,
   emptyBytes,
@@ -113,7 +112,6 @@ export class Calls implements Caller {
       isEmbedded: embedded !== undefined,
       open: options.transport ?? defaultTransport(options),
       clock: this.clock,
-      backgroundClock: this.clock === systemClock ? backgroundClock : this.clock,
       credentials: () => this.#identity.credentials ?? anonymous,
       random: options.random ?? systemRandom,
       dialTimeoutMs: options.dialTimeoutMs ?? 2_000,

@@ -13,8 +13,6 @@ import type { Slot } from './slot.ts';
 
 export interface MonitorOptions {
   readonly clock: Clock;
-  /** Schedules the probes, which must not keep the process alive. */
-  readonly backgroundClock: Clock;
   readonly dialTimeoutMs: number;
   /** Returns the metadata of the current login. */
   readonly credentials: () => Credentials;
@@ -106,7 +104,9 @@ export class EndpointMonitor {
   }
 
   #schedule(): void {
-    if (!this.#isClosed) this.#timer ??= this.#options.backgroundClock.after(tickMs, this.#tick);
+    if (this.#isClosed || this.#timer !== undefined) return;
+    this.#timer = this.#options.clock.after(tickMs, this.#tick);
+    this.#timer.unref?.();
   }
 
   readonly #tick = (): void => {

@@ -5,7 +5,6 @@
  * read ranges with a limit, and must not make the history grow.
  */
 import type { Timer } from '@quorate/base';
-import { backgroundClock, nodeClock } from '@quorate/base/node';
 import type { CallOptions } from '../calls/call-options.ts';
 import { isTransient } from '../common/error-kinds.ts';
 import type { Space } from './space.ts';
@@ -24,18 +23,23 @@ export interface RevisionHold {
 
 /** Holds a revision until it is canceled. A hold that is canceled within the same turn sends nothing. */
 export function holdRevision(space: Space, { key, revision, isHeld }: RevisionHold, call: CallOptions): Timer {
-  // An abandoned iterator must not keep the process alive.
-  const clock = space.clock === nodeClock ? backgroundClock : space.clock;
+  const { clock } = space;
   const untilMs = clock.nowMs() + holdMsMax;
+  let timer: Timer;
+  const renewAfter = (delayMs: number): void => {
+    timer = clock.after(delayMs, renew);
+    // An abandoned iterator must not keep the process alive.
+    timer.unref?.();
+  };
   const renew = (): void => {
     if (clock.nowMs() >= untilMs) return;
-    timer = clock.after(intervalMs, renew);
+    renewAfter(intervalMs);
     // A pending call does keep the process alive, so it must end before the next one starts.
     space.kv.get(key, { revision, countOnly: true }, { ...call, timeoutMs: intervalMs / 2 }).catch((error: unknown) => {
       // The request for the next page reports the error.
       if (!isTransient(error)) timer.cancel();
     });
   };
-  let timer = clock.after(isHeld ? intervalMs : 0, renew);
+  renewAfter(isHeld ? intervalMs : 0);
   return { cancel: () => timer.cancel() };
 }
