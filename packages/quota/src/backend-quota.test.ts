@@ -118,8 +118,8 @@ describe('Quota', () => {
   });
 
   test('reports the live bytes only under pressure, and as 0 during a compaction', () => {
-    const live = (size: number, isCompacting = false) =>
-      quota(1000).liveBytes(size, { historyBytes: 300, isCompacting });
+    const live = (size: number, isFreeingSpace = false) =>
+      quota(1000).liveBytes(size, { historyBytes: 300, isFreeingSpace });
     expect([live(799), live(800), live(950, true)]).toEqual([undefined, 500, 0]);
   });
 

@@ -104,11 +104,11 @@ export class Quota {
    */
   liveBytes(
     sizeBytes: number,
-    { historyBytes, isCompacting }: { readonly historyBytes: number; readonly isCompacting: boolean },
+    { historyBytes, isFreeingSpace }: { readonly historyBytes: number; readonly isFreeingSpace: boolean },
   ): number | undefined {
     if (this.pressure(sizeBytes) === 'none') return undefined;
     // How much a running compaction or defragmentation frees is unknown until it finishes.
-    return isCompacting ? 0 : Math.max(sizeBytes - historyBytes, 0);
+    return isFreeingSpace ? 0 : Math.max(sizeBytes - historyBytes, 0);
   }
 }
 

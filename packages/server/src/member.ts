@@ -602,7 +602,7 @@ export class Member implements MemberServices {
       if (!live.isServing) return;
       watching.tick();
       const { alarms, store } = live.state;
-      const usage = { ...space.report, isCompacting: store.isCompacting || this.#autoDefragmenter.isBusy };
+      const usage = { ...space.report, isFreeingSpace: store.isCompacting || this.#autoDefragmenter.isBusy };
       noSpaceSinceMs = alarms.any(AlarmType.NOSPACE) ? (noSpaceSinceMs ?? clock.nowMs()) : undefined;
       const isUsageStale = usage.pressure === 'none' && clock.nowMs() - (noSpaceSinceMs ?? -Infinity) < usageLagMs;
       if (!isUsageStale && !this.#autoDefragmenter.isEstimating)
@@ -688,7 +688,7 @@ function watchSpace(layers: Layers, quota: Quota, defragmenter: AutoDefragmenter
       historyBytes: store.historyBytes,
       revision: store.currentRevision,
       isAlarmed: alarms.any(AlarmType.NOSPACE),
-      isCompacting: store.isCompacting || defragmenter.isBusy,
+      isFreeingSpace: store.isCompacting || defragmenter.isBusy,
     });
   });
   return watch;

@@ -4,7 +4,7 @@ import { AlarmType } from '@quorate/proto';
 import type { SpaceReport, SpaceUsage } from '../state/space-watch.ts';
 
 /** Store usage, whether a compaction is running, and the suggested command. */
-type Space = Pick<SpaceReport, 'pressure' | 'run'> & Pick<SpaceUsage, 'isCompacting'>;
+type Space = Pick<SpaceReport, 'pressure' | 'run'> & Pick<SpaceUsage, 'isFreeingSpace'>;
 
 /** How long the usage may omit the writes that raised NOSPACE, because they are not committed yet. */
 export const usageLagMs = 1_000;
@@ -12,7 +12,7 @@ export const usageLagMs = 1_000;
 /** `disarms` is true if the member disarms NOSPACE automatically. */
 export function activeAlarm(
   alarms: { any(type: number): boolean },
-  { isCompacting, pressure, run }: Space,
+  { isFreeingSpace, pressure, run }: Space,
   disarms = false,
 ): Problem | undefined {
   const common = { level: 'error', solution: 'the cluster accepts writes again' } as const;
@@ -33,7 +33,7 @@ export function activeAlarm(
       ? 'the cluster rejects writes (NOSPACE): space is available again, but the alarm must be disarmed'
       : 'the store is full, so the cluster rejects writes (NOSPACE)';
   if (run !== '') return { ...common, message, facts: { run } };
-  const advice = isCompacting
+  const advice = isFreeingSpace
     ? 'wait for the running compaction or defragmentation to free space'
     : 'defragment the store, delete keys, or raise the quota';
   return { ...common, message, facts: { advice } };

@@ -115,7 +115,7 @@ test('keeps the previous disk warning, with current figures, while stalls make m
 
 test('describes an active alarm and its remedy', () => {
   const alarms = (...active: number[]) => ({ any: (type: number) => active.includes(type) });
-  const full = { pressure: 'exceeded', isCompacting: false, run: 'kvctl compaction 7' } as const;
+  const full = { pressure: 'exceeded', isFreeingSpace: false, run: 'kvctl compaction 7' } as const;
   expect(activeAlarm(alarms(), full)).toBeUndefined();
   expect(activeAlarm(alarms(AlarmType.NOSPACE), full)).toMatchObject({
     level: 'error',
@@ -132,8 +132,8 @@ test('describes an active alarm and its remedy', () => {
     message: expect.stringContaining('a write did not fit'),
     facts: { advice: expect.stringContaining('disarmed automatically') },
   });
-  const advice = (isCompacting: boolean): unknown =>
-    activeAlarm(alarms(AlarmType.NOSPACE), { ...full, isCompacting, run: '' })?.facts?.['advice'];
+  const advice = (isFreeingSpace: boolean): unknown =>
+    activeAlarm(alarms(AlarmType.NOSPACE), { ...full, isFreeingSpace, run: '' })?.facts?.['advice'];
   expect([advice(false), advice(true)]).toEqual([
     'defragment the store, delete keys, or raise the quota',
     'wait for the running compaction or defragmentation to free space',

@@ -108,7 +108,7 @@ export class MaintenanceServer {
       dbSizeQuota: this.#quota.limitBytes,
       dbSizeLive: this.#quota.liveBytes(backend.sizeInUseBytes(), {
         historyBytes: store.historyBytes,
-        isCompacting: store.isCompacting || autoDefragmenter.isBusy,
+        isFreeingSpace: store.isCompacting || autoDefragmenter.isBusy,
       }),
       downgradeInfo: members.downgrade,
     });

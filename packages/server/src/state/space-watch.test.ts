@@ -24,7 +24,7 @@ beforeEach(() => {
 });
 
 function facts(inUseBytes: number, revision: number, more: Partial<SpaceUsage> = {}): SpaceUsage {
-  return { inUseBytes, revision, historyBytes: 50, isAlarmed: false, isCompacting: false, ...more };
+  return { inUseBytes, revision, historyBytes: 50, isAlarmed: false, isFreeingSpace: false, ...more };
 }
 
 test('warns once per level with the command to run, and again after space was freed', () => {
@@ -91,7 +91,7 @@ test('with automatic compaction, warns only about the space used by live keys', 
   watch.check(facts(990, 5, { historyBytes: 900 }));
   expect(said).toEqual([]);
   expect(levels.at(-1)).toBe(2);
-  watch.check(facts(990, 6, { historyBytes: 100, isCompacting: true }));
+  watch.check(facts(990, 6, { historyBytes: 100, isFreeingSpace: true }));
   expect(said).toEqual([]);
   watch.check(facts(990, 6, { historyBytes: 100 }));
   expect(said).toEqual([

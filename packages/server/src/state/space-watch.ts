@@ -44,7 +44,7 @@ export interface SpaceUsage {
   /** Whether a NOSPACE alarm is active. */
   readonly isAlarmed: boolean;
   /** Whether a compaction or an automatic defragmentation may be about to reduce the bytes in use. */
-  readonly isCompacting: boolean;
+  readonly isFreeingSpace: boolean;
 }
 
 /** Minimum fraction of the quota that history must use before compaction is recommended. */
@@ -95,7 +95,7 @@ export class SpaceWatch {
     this.#pressure = pressure;
     const run = pressure === 'none' ? this.#disarmFor(fields) : this.#commandFor(fields);
     this.#report = { pressure, inUseBytes, quotaBytes: quota.limitBytes, run };
-    if (fields.isCompacting) return;
+    if (fields.isFreeingSpace) return;
     const level = this.#levelOf(fields);
     if (level > this.#level) this.#warn(level, fields);
     this.#level = level;
