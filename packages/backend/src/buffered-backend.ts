@@ -23,7 +23,7 @@ import type {
   RunningCopy,
 } from './backend.ts';
 import type { Bucket } from './buckets.ts';
-import { type Copies, copyReserveBytesMin, Defragmenter } from './defragmenter.ts';
+import { type Copies, Defragmenter } from './defragmenter.ts';
 import type { Engine } from './engine.ts';
 import { type RowCursor, takeRows, visitRows } from './row-cursor.ts';
 import { checkViewLimit, endangersDisk, ViewCanceledError, type ViewUser } from './view-limit.ts';
@@ -325,9 +325,8 @@ export class BufferedBackend implements Backend {
     // A file system that cannot report its free space must not fail backups.
     const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
     for (const view of views) {
-      // A view of a replaced file holds all of it, but may use the space down to where a manual copy would stop.
-      const heldBytes = view.engine === engine ? engine.sizeBytes() - engine.sizeInUseBytes() : copyReserveBytesMin;
-      if (!this.#views.has(view) || !endangersDisk(heldBytes, freeBytes)) continue;
+      const unused = view.engine === engine ? engine.sizeBytes() - engine.sizeInUseBytes() : 'replaced';
+      if (!this.#views.has(view) || !endangersDisk(unused, freeBytes)) continue;
       if (canGiveWay) this.#defragmenter.giveWay('a backup, snapshot or hash check needs the remaining disk space');
       else view.cancel();
     }

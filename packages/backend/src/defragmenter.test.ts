@@ -8,14 +8,14 @@ import { ManualClock } from '@quorate/base/testing';
 import { afterEach, describe, expect, test } from 'vitest';
 import type { Backend, BackendFactory } from './backend.ts';
 import { buckets } from './buckets.ts';
-import { copyReserveBytesMin, DefragmentError } from './defragmenter.ts';
+import { DefragmentError } from './defragmenter.ts';
 import { formatBucket, formatKey, requireMinimumVersion } from './format.ts';
 import { lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
 import { MemoryBackendFactory } from './memory/memory-backend.ts';
 import { batchIn, faultIn, stageBatch } from './testing/batches.ts';
 import { HurriedClock } from './testing/hurried-clock.ts';
 import { quietFactory } from './testing/quiet-factory.ts';
-import { ViewCanceledError } from './view-limit.ts';
+import { copyReserveBytesMin, ViewCanceledError } from './view-limit.ts';
 
 const directories: string[] = [];
 afterEach(async () => {

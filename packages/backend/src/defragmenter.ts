@@ -17,18 +17,8 @@ import { type Clock, CorruptionError, type CrashPoints, StorageError } from '@qu
 import type { Defragmentation, DefragmentPriority, RunningCopy } from './backend.ts';
 import type { Engine } from './engine.ts';
 import { StoreCopy } from './store-copy.ts';
+import { burstBytesMax } from './view-limit.ts';
 import type { ChangeSet } from './write-buffer.ts';
-
-/**
- * The copy is abandoned if free space drops below this, because the member exits if the store or
- * the WAL runs out of space.
- */
-export const copyReserveBytesMin: number = 32 * 1024 * 1024;
-/**
- * A background copy leaves an additional margin for a burst of writes, which can arrive between two
- * checks: the largest commit and its WAL entries, or the size of the store if that is smaller.
- */
-const marginBytesMax = 256 * 1024 * 1024;
 
 /** The copy could not be completed. The store is unchanged. */
 export class DefragmentError extends Error {
@@ -126,7 +116,8 @@ export class Defragmenter implements RunningCopy {
     if (this.#cancelled) return undefined;
     const source = engine();
     const sizeBytesBefore = source.sizeBytes();
-    const marginBytes = priority === 'background' ? Math.min(source.sizeInUseBytes(), marginBytesMax) : 0;
+    // A background copy also leaves space for a burst of writes, which can arrive between two checks.
+    const marginBytes = priority === 'background' ? Math.min(source.sizeInUseBytes(), burstBytesMax) : 0;
     const copy = await copies.create(source.sizeInUseBytes() + marginBytes).catch(throwCopyError);
     let isComplete = false;
     try {

@@ -25,8 +25,10 @@ export class TooManyViewsError extends Error {
   }
 }
 
-/** No view is canceled while this much space is free. It holds the largest commit and its WAL entries. */
-const reserveBytes = 256 * 1024 ** 2;
+/** Holds the largest commit and its WAL entries. No view is canceled while this much space is free. */
+export const burstBytesMax: number = 256 * 1024 ** 2;
+/** A second file, old or new, must leave this much free, because the member exits if the disk fills up. */
+export const copyReserveBytesMin: number = 32 * 1024 ** 2;
 
 /** The view was closed to keep the disk from filling up. The store is intact, and the caller can retry. */
 export class ViewCanceledError extends Error {
@@ -41,10 +43,11 @@ export class ViewCanceledError extends Error {
 
 /**
  * Returns whether a view under which the file has grown endangers the disk. `unusedBytes` are the
- * free pages of the file, which is the most that views can be holding.
+ * free pages of the file, which is the most that views can be holding. A view of a `replaced` file
+ * holds all of it, but may use the space down to where a manual copy would stop.
  */
-export function endangersDisk(unusedBytes: number, freeBytes: number): boolean {
-  return freeBytes < Math.min(unusedBytes, reserveBytes);
+export function endangersDisk(unusedBytes: number | 'replaced', freeBytes: number): boolean {
+  return freeBytes < (unusedBytes === 'replaced' ? copyReserveBytesMin : Math.min(unusedBytes, burstBytesMax));
 }
 
 /** Throws TooManyViewsError if `open` views have reached the limit for `user`. */

@@ -6,8 +6,9 @@ import { open } from 'node:fs/promises';
 import { platform } from 'node:os';
 import { type CrashPoints, invariant, StorageError } from '@quorate/base';
 import { CopyCrashPoints } from '../copy-crash-points.ts';
-import { type Copies, copyReserveBytesMin } from '../defragmenter.ts';
+import type { Copies } from '../defragmenter.ts';
 import type { Engine } from '../engine.ts';
+import { copyReserveBytesMin } from '../view-limit.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
 import { attempt, freeBytesAt, removeStore, renameStore, type StoreDirectory } from './store-files.ts';
 
