@@ -86,6 +86,22 @@ test('a crash may undo an unsynced create, rename or remove', async () => {
   expect(removed.size).toBe(2);
 });
 
+test.each([[['d/b']], [['e/b']], [['d/b', 'e/c']]])(
+  'a crash leaves a file that moves to %j one name',
+  async (paths) => {
+    const outcomes = new Set<string>();
+    for (const seed of seeds) {
+      const contents = await afterCrash(seed, async (disk) => {
+        await disk.create('d/a');
+        await disk.syncDirectory('d');
+        for (const [i, path] of paths.entries()) await disk.rename(paths[i - 1] ?? 'd/a', path);
+      });
+      outcomes.add([...contents.keys()].join());
+    }
+    expect(outcomes).toEqual(new Set(['d/a', paths.at(-1)]));
+  },
+);
+
 test('crashes are deterministic for a given random sequence', async () => {
   const prepare = async (disk: MemoryDisk): Promise<void> => {
     for (let i = 0; i < 8; i++) await (await disk.create(`f${i}`)).write(0, Buffer.alloc(2000, i + 1));

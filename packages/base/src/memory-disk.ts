@@ -1,7 +1,8 @@
 /**
  * An in-memory disk for the simulator and tests that models power failures. Unsynced writes may be
  * lost sector by sector, and creations, renames and removals may be lost unless their directory was
- * synced. Operations complete immediately; the caller adds any latency.
+ * synced. A rename is kept or lost as a whole.
+ * Operations complete immediately; the caller adds any latency.
  */
 import { invariant } from './assert.ts';
 import type { Disk, DiskFile } from './disk.ts';
@@ -63,6 +64,8 @@ export class MemoryDisk implements Disk {
   #names = new Map<string, Inode>();
   /** Directory entries that are guaranteed to survive a power failure. */
   readonly #durableNames = new Map<string, Inode>();
+  /** The old and the new path of each unsynced rename. Both become durable together. */
+  readonly #renames = new Set<readonly [from: string, to: string]>();
   readonly #directories = new Set<string>();
 
   open(path: string, options: { readonly write: boolean }): Promise<DiskFile> {
@@ -104,6 +107,7 @@ export class MemoryDisk implements Disk {
     if (inode === undefined) return Promise.reject(new StorageError('wal', 'rename', 'no such file', { from }));
     this.#names.delete(from);
     this.#names.set(to, inode);
+    this.#renames.add([from, to]);
     return Promise.resolve();
   }
 
@@ -113,7 +117,7 @@ export class MemoryDisk implements Disk {
   }
 
   syncDirectory(path: string): Promise<void> {
-    const paths = new Set([...this.#names.keys(), ...this.#durableNames.keys()]);
+    const paths = new Set([...this.#names.keys(), ...this.#durableNames.keys(), ...[...this.#renames].flat()]);
     const directory = path === '.' ? '' : path;
     for (const file of paths) if (parentOf(file) === directory) this.#settleName(file);
     return Promise.resolve();
@@ -137,6 +141,7 @@ export class MemoryDisk implements Disk {
       this.#durableNames.set(path, inode);
     }
     this.#names = survivors;
+    this.#renames.clear();
   }
 
   /** Returns a copy of every file's current contents by path, for comparisons in tests. */
@@ -148,6 +153,11 @@ export class MemoryDisk implements Disk {
     const inode = this.#names.get(path);
     if (inode === undefined) this.#durableNames.delete(path);
     else this.#durableNames.set(path, inode);
+    for (const rename of this.#renames) {
+      if (!rename.includes(path)) continue;
+      this.#renames.delete(rename);
+      for (const name of rename) this.#settleName(name);
+    }
   }
 }
 

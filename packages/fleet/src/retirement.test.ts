@@ -94,8 +94,7 @@ test.each([false, true])('a crash at any step leaves the data whole; wal is a mo
       () => true,
       () => false,
     );
-    // In a power failure, this disk can lose both names of a file that is renamed, unlike a real one.
-    if (isMount) disk.crash(random);
+    disk.crash(random);
     await finishRetirement({ ...runtime, disk: failing(disk, Number.POSITIVE_INFINITY, isMount) });
 
     const record = await readDiscoveryFile(disk);
