@@ -72,14 +72,14 @@ export async function checkMemberDirectory(
   config: MemberConfig,
   runtime: Runtime,
 ): Promise<void> {
-  const { identity, appliedIndex } = stored;
+  const { identity, appliedIndex, hasGap } = stored;
   const own = config.forceNewCluster ? survivorLineage(stored) : latestLineage(stored);
   const seat = await readSeatFile(runtime.disk, identity);
   const isRecoveryPending = isSoleVoter(own) && pendingEpochEntry(stored.entries) !== undefined;
   const directory = {
     kind: 'member',
     ...own,
-    hasGap: appliedIndex < stored.logStart,
+    hasGap,
     divergence: seat?.divergence,
     isRecoveryPending,
     isAbandoned: seat?.hasYielded === true && isRecoveryPending,
@@ -138,7 +138,7 @@ export function survivorLineage(stored: StoredMember): StoredLineage {
 
 /** Replays the membership changes in the log, which a crash may have kept from the store. */
 function latestLineage(stored: StoredMember): StoredLineage {
-  const { identity, appliedIndex, logStart, entries } = stored;
+  const { identity, appliedIndex, hasGap, entries } = stored;
   const members = new Map(stored.members.map((member) => [member.id, PeerMember.create(member)]));
   const removedIds = [...stored.removedIds];
   for (const entry of entries) {
@@ -160,7 +160,7 @@ function latestLineage(stored: StoredMember): StoredLineage {
       removedIds.push(change.id);
     }
   }
-  const isComplete = appliedIndex >= logStart && members.has(identity.memberId);
+  const isComplete = !hasGap && members.has(identity.memberId);
   return {
     ...identity,
     members: [...members.values()],

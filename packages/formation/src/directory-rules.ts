@@ -8,6 +8,7 @@ import { type Member, PeerMember } from '@quorate/proto';
 import {
   type FaultKind,
   isEarlierEpoch,
+  isInitialMember,
   PeerRejection,
   rejectedMemberError,
   type SettingNames,
@@ -34,7 +35,6 @@ import {
   hasMoved,
   isCreatedWith,
   isFleet,
-  isInitialMember,
   isReconfigured,
   isUnexpectedlyAlone,
   type StartSettings,

@@ -6,13 +6,14 @@
  * never be reused. The last two start a new epoch, by which the members that return can tell that they
  * were superseded. In a fleet, the revision is then bumped (docs/internals/recovery.md).
  */
-import { encodeRunStart, membershipChangeOf, randomRunId } from '@quorate/apply';
+import { encodeRunStart, randomRunId } from '@quorate/apply';
 import { formatId, type Logger, type MemberId, type Random } from '@quorate/base';
 import { ConfChange, ConfChangeType, type Entry, EntryType, type HardState, MemberRecord } from '@quorate/proto';
 import {
   bumpMemberRevision,
   epochMarker,
   firstEpoch,
+  loggedMembership,
   type MemberConfig,
   type MemberData,
   type OpenLog,
@@ -72,12 +73,11 @@ export async function forceNewCluster(
 
 /** Replaces each unapplied removal of `memberId` with a no-op, because a removed ID can never become a voter again. */
 export function withoutOwnRemoval(entries: readonly Entry[], memberId: MemberId, appliedIndex: number): Entry[] {
-  return entries.map((entry) => {
-    const isChange = entry.index > appliedIndex && entry.type === EntryType.ENTRY_CONF_CHANGE;
-    const change = isChange ? membershipChangeOf(entry) : undefined;
-    if (change?.kind !== 'remove' || change.id !== memberId) return entry;
-    return { ...entry, type: EntryType.ENTRY_NORMAL, data: Buffer.alloc(0) };
-  });
+  const own = loggedMembership(entries)
+    .removals.filter(({ id, entry }) => id === memberId && entry.index > appliedIndex)
+    .map(({ entry }) => entry);
+  const noOp = { type: EntryType.ENTRY_NORMAL, data: Buffer.alloc(0) };
+  return entries.map((entry) => (own.includes(entry) ? { ...entry, ...noOp } : entry));
 }
 
 /** Notes whether the data of a fleet has a pending recovery, and completes its revision bump. */
@@ -112,24 +112,15 @@ function changesToBeAlone({
   appliedIndex,
   entries,
 }: OpenLog & { readonly memberId: MemberId }): ConfChange[] {
-  const voters = new Set(confState.voters);
-  const others = new Set([...confState.voters, ...confState.learners]);
-  for (const entry of entries) {
-    if (entry.index <= appliedIndex || entry.type !== EntryType.ENTRY_CONF_CHANGE) continue;
-    const { type, nodeId } = ConfChange.decode(entry.data);
-    if (type === ConfChangeType.CONF_CHANGE_ADD_NODE) voters.add(nodeId);
-    if (type === ConfChangeType.CONF_CHANGE_REMOVE_NODE) others.delete(nodeId);
-    else others.add(nodeId);
-  }
-  others.delete(memberId);
+  const unapplied = entries.filter(({ index }) => index > appliedIndex);
+  const { members, everVoters } = loggedMembership(unapplied, confState);
+  const others = [...members].filter((id) => id !== memberId);
   const promoted = MemberRecord.encode(MemberRecord.create({ id: memberId, isPromote: true }));
   const promotion = ConfChange.create({
     type: ConfChangeType.CONF_CHANGE_ADD_NODE,
     nodeId: memberId,
     context: promoted,
   });
-  const removals = [...others].map((nodeId) =>
-    ConfChange.create({ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId }),
-  );
-  return voters.has(memberId) ? removals : [promotion, ...removals];
+  const removals = others.map((nodeId) => ConfChange.create({ type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId }));
+  return everVoters.has(memberId) ? removals : [promotion, ...removals];
 }

@@ -1,6 +1,6 @@
 /** Compares the settings that a member starts with to the cluster that its directory holds. */
 
-import { computeMemberId, isBootstrappedBy } from '@quorate/server';
+import { isBootstrappedBy } from '@quorate/server';
 import type { FormationConfig } from './formation-config.ts';
 import { isSoleVoter, isStandalone, type Lineage } from './lineage.ts';
 
@@ -50,12 +50,6 @@ export function advertisedUrlsOf({ name, initialCluster }: StartSettings): reado
 
 export function isCreatedWith({ clusterId }: Lineage, { initialCluster, initialClusterToken }: StartSettings): boolean {
   return isBootstrappedBy(clusterId, initialCluster, initialClusterToken);
-}
-
-/** Whether the settings would bootstrap this member of this cluster. */
-export function isInitialMember(own: Lineage, settings: StartSettings): boolean {
-  if (settings.initialClusterState === 'existing' || !isCreatedWith(own, settings)) return false;
-  return own.memberId === computeMemberId(advertisedUrlsOf(settings), settings.initialClusterToken);
 }
 
 /** Whether the settings describe a cluster of several members that is not a fleet. */

@@ -54,12 +54,14 @@ export {
   unknownEpoch,
 } from './membership/epoch.ts';
 export type { FeatureGate } from './membership/feature-gate.ts';
+export { loggedMembership } from './membership/logged-membership.ts';
 export {
   computeAddedMemberId,
   computeClusterId,
   computeMemberId,
   initialClusterId,
   isBootstrappedBy,
+  isInitialMember,
   isVoterReplacementId,
   voterReplacementId,
 } from './membership/member-ids.ts';

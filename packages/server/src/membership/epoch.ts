@@ -5,6 +5,7 @@
 import type { ClusterId, MemberId } from '@quorate/base';
 import { ConfChange, ConfChangeType, type Entry, EntryType } from '@quorate/proto';
 import { endsPendingRecovery } from '../state/pending-recovery.ts';
+import { loggedMembership } from './logged-membership.ts';
 import { computeClusterId } from './member-ids.ts';
 
 /** Reported by a member that is still catching up, and by 0.11.0 and earlier. */
@@ -62,8 +63,8 @@ export function epochEntry(epoch: number, index: number, term: number): Entry {
 
 /** Returns the last epoch entry in a log, unless its recovery has taken effect since. */
 export function pendingEpochEntry(entries: readonly Entry[]): Entry | undefined {
-  const at = entries.findLastIndex(isEpochEntry);
-  return at < 0 || entries.slice(at + 1).some(endsPendingRecovery) ? undefined : entries[at];
+  const last = loggedMembership(entries).removals.findLast(({ id }) => epochOf([id]) !== firstEpoch)?.entry;
+  return last && entries.slice(entries.lastIndexOf(last) + 1).some(endsPendingRecovery) ? undefined : last;
 }
 
 /** Whether `epoch` is known to precede `other`. */
@@ -79,10 +80,4 @@ export function hasReachedEpoch(reached: number, epoch: number): boolean {
 function highestEpoch(removedIds: readonly MemberId[], markerOf: (epoch: number) => MemberId): number {
   const markers = removedIds.filter((id) => id === markerOf(Number(id >> tagBits)));
   return Math.max(firstEpoch, ...markers.map((id) => Number(id >> tagBits)));
-}
-
-function isEpochEntry({ type, data }: Entry): boolean {
-  if (type !== EntryType.ENTRY_CONF_CHANGE) return false;
-  const change = ConfChange.decode(data);
-  return change.type === ConfChangeType.CONF_CHANGE_REMOVE_NODE && epochOf([change.nodeId]) !== firstEpoch;
 }

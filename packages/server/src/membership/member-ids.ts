@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import type { ClusterId, MemberId } from '@quorate/base';
-import type { InitialMember } from '../config.ts';
+import type { InitialMember, MemberConfig } from '../config.ts';
 
 /** First 8 bytes of SHA-1 over the sorted peer URLs, concatenated, and the cluster token. */
 export function computeMemberId(peerUrls: readonly string[], clusterToken: string): MemberId {
@@ -48,6 +48,16 @@ export function initialClusterId(members: readonly InitialMember[], token: strin
 /** Whether `clusterId` is that of a cluster bootstrapped by `members`, under either rule. */
 export function isBootstrappedBy(clusterId: ClusterId, members: readonly InitialMember[], token: string): boolean {
   return [false, true].some((isUnique) => initialClusterId(members, token, isUnique) === clusterId);
+}
+
+/** Whether the settings would bootstrap this cluster, with this member in it. */
+export function isInitialMember(
+  { clusterId, memberId }: { readonly clusterId: ClusterId; readonly memberId: MemberId },
+  settings: Pick<MemberConfig, 'initialCluster' | 'initialClusterState' | 'initialClusterToken'>,
+): boolean {
+  const { initialCluster: members, initialClusterState: state, initialClusterToken: token } = settings;
+  if (state === 'existing' || !isBootstrappedBy(clusterId, members, token)) return false;
+  return members.some(({ peerUrls }) => computeMemberId(peerUrls, token) === memberId);
 }
 
 const voterTagBits = 24n;

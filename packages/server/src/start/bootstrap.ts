@@ -36,7 +36,7 @@ import {
 import { StaleDataError } from '../common/data-faults.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
 import type { RecoveredLog } from '../consensus/consensus.ts';
-import { computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
+import { computeMemberId, isInitialMember } from '../membership/member-ids.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
@@ -76,8 +76,8 @@ export interface StoredMember {
   readonly members: readonly MemberRecord[];
   readonly removedIds: readonly bigint[];
   readonly appliedIndex: number;
-  /** The index after which the log starts. */
-  readonly logStart: number;
+  /** Whether the log starts after the applied index, so that the entries in between are unknown. */
+  readonly hasGap: boolean;
   /** The entries in the log, which may start before the applied index. */
   readonly entries: readonly Entry[];
 }
@@ -343,14 +343,14 @@ async function restartOn(
     members: membership?.records() ?? [],
     removedIds: membership?.removedIds() ?? [],
     appliedIndex: stored,
-    logStart: logStart.index,
+    hasGap: stored < logStart.index,
     entries: recovery.entries,
   };
   await guard.admit(data, config).catch(async (error: unknown) => {
     await wal.close();
     throw error;
   });
-  const isReplaced = received === logStart.index && stored < logStart.index;
+  const isReplaced = received === logStart.index && data.hasGap;
   const misfit = misfitOf({
     appliedIndex: isReplaced ? received : stored,
     lastIndex: recovery.entries.at(-1)?.index ?? logStart.index,
@@ -368,7 +368,7 @@ async function restartOn(
   } else if (received !== undefined) await snapshotter.discardReceived();
   const backend = isReplaced || store === undefined ? await runtime.backends.open(storeName) : store;
   const { index: appliedIndex, confState } = readConsistentIndex(backend);
-  const proposal = await resumeBootstrap(config, wal, recovery, clusterId);
+  const proposal = await resumeBootstrap(config, wal, recovery);
   const before = { ...(proposal ?? recovery), appliedIndex, confState };
   const { entries, hardState } = config.forceNewCluster
     ? await guard.forceNewCluster({ ...before, wal, logStart }, data)
@@ -404,13 +404,10 @@ async function resumeBootstrap(
   config: MemberConfig,
   wal: Wal,
   recovery: WalRecovery,
-  clusterId: ClusterId,
 ): Promise<{ entries: Entry[]; hardState: HardState } | undefined> {
   if (recovery.entries.length > 0 || recovery.hardState.term > 0 || recovery.snapshot !== undefined) return undefined;
-  const { initialCluster, initialClusterState, initialClusterToken } = config;
-  if (initialClusterState === 'existing' || !isBootstrappedBy(clusterId, initialCluster, initialClusterToken))
-    return undefined;
-  const log = initialLog(initialCluster, initialMemberIds(config));
+  if (!isInitialMember(recovery.metadata, config)) return undefined;
+  const log = initialLog(config.initialCluster, initialMemberIds(config));
   wal.append(log.hardState, log.entries);
   await wal.sync();
   return log;

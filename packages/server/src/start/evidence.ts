@@ -1,16 +1,10 @@
 /** What the files of a member with a corrupt store still say about its history and its cluster. */
-import {
-  consistentIndexKey,
-  currentRuns,
-  historyKey,
-  parseConsistentIndex,
-  readConsistentIndex,
-  withEntries,
-} from '@quorate/apply';
+import { consistentIndexKey, currentRuns, historyKey, parseConsistentIndex, withEntries } from '@quorate/apply';
 import { type Bucket, buckets, readRowInFile } from '@quorate/backend';
-import { CorruptionError, type Disk, formatId, type MemberId } from '@quorate/base';
-import { ConfChange, ConfChangeType, ConfState, EntryType, LogHistory, MemberRecord } from '@quorate/proto';
+import { CorruptionError, formatId, type MemberId } from '@quorate/base';
+import { ConfState, LogHistory, MemberRecord } from '@quorate/proto';
 import type { WalRecovery } from '@quorate/wal';
+import { loggedMembership } from '../membership/logged-membership.ts';
 import type { Runtime } from '../runtime.ts';
 import { storeName } from '../snapshots/snapshotter.ts';
 
@@ -18,28 +12,21 @@ import { storeName } from '../snapshots/snapshotter.ts';
  * Returns the index that the store has applied, or undefined if that is unreadable. Only this index
  * tells a log that has lost its end from one with a torn write.
  */
-export async function storedIndexOf({ backends, disk }: Runtime): Promise<number | undefined> {
-  if (!(await backends.exists(storeName))) return undefined;
-  // lmdb must not open a corrupt file, and a bad sector makes a read fail. A store in memory has no file.
-  if (await disk.exists(storeName)) return indexInFile(disk).catch(() => undefined);
-  const store = await backends.open(storeName);
-  try {
-    return readConsistentIndex(store).index;
-  } catch (error) {
-    return ignoreCorruption(error);
-  } finally {
-    await store.close();
-  }
+export function storedIndexOf(runtime: Runtime): Promise<number | undefined> {
+  return storedRow(runtime, buckets.meta, consistentIndexKey)
+    .then((row) => row && parseConsistentIndex(row).index)
+    .catch(() => undefined);
 }
 
 /**
  * Returns the history of the log. The store adds the runs before the start of the log, and a later commit
- * index, as far as it is readable and agrees with the log.
+ * index, as far as it is readable and agrees with the log. Another cluster's store could pass for a fork,
+ * so `ownStore` is undefined for one.
  */
-export async function historyOf(recovery: WalRecovery, runtime: Runtime): Promise<LogHistory> {
-  const { metadata, snapshot, entries, hardState } = recovery;
+export async function historyOf(recovery: WalRecovery, ownStore: Runtime | undefined): Promise<LogHistory> {
+  const { snapshot, entries, hardState } = recovery;
   const start = snapshot ?? { index: 0, term: 0 };
-  const stored = await storedHistoryOf(metadata, runtime).catch(() => undefined);
+  const stored = ownStore && (await storedHistoryOf(ownStore).catch(() => undefined));
   const compacted = stored?.runs.filter(({ index }) => index <= start.index) ?? [];
   const runs = withEntries(currentRuns(compacted, start), entries);
   const applied = entries.find(({ index, term }) => index === stored?.index && term === stored.term);
@@ -60,42 +47,24 @@ export function isOnlyMember({
   snapshot,
   entries,
 }: Pick<WalRecovery, 'metadata' | 'snapshot' | 'entries'>): boolean {
-  const { voters, learners } = snapshot === undefined ? ConfState.create() : ConfState.decode(snapshot.confState);
-  const members = new Set([...voters, ...learners]);
-  for (const entry of entries) {
-    if (entry.type !== EntryType.ENTRY_CONF_CHANGE) continue;
-    const { type, nodeId } = ConfChange.decode(entry.data);
-    if (type === ConfChangeType.CONF_CHANGE_REMOVE_NODE) members.delete(nodeId);
-    else if (type !== ConfChangeType.CONF_CHANGE_UPDATE_NODE) members.add(nodeId);
-  }
+  const { members } = loggedMembership(entries, snapshot && ConfState.decode(snapshot.confState));
   return members.size === 1 && members.has(metadata.memberId);
 }
 
 /** Returns the members whose removal the log has as committed. Their IDs are never used again. */
 export function removedMembers({ entries, hardState }: Pick<WalRecovery, 'entries' | 'hardState'>): Set<MemberId> {
-  const changes = entries
-    .filter(({ type, index }) => type === EntryType.ENTRY_CONF_CHANGE && index <= hardState.commit)
-    .map(({ data }) => ConfChange.decode(data));
-  return new Set(
-    changes.filter(({ type }) => type === ConfChangeType.CONF_CHANGE_REMOVE_NODE).map(({ nodeId }) => nodeId),
-  );
+  const { removals } = loggedMembership(entries.filter(({ index }) => index <= hardState.commit));
+  return new Set(removals.map(({ id }) => id));
 }
 
 export function ignoreCorruption(error: unknown): undefined {
   if (!(error instanceof CorruptionError)) throw error;
 }
 
-async function indexInFile(disk: Disk): Promise<number | undefined> {
-  const row = await rowInFile(disk, buckets.meta, consistentIndexKey);
-  return row && parseConsistentIndex(row).index;
-}
-
-/** Returns the store's runs and last entry. Those of another cluster's store could pass for a fork, and are ignored. */
+/** Returns the store's runs and last entry. */
 async function storedHistoryOf(
-  metadata: WalRecovery['metadata'],
   runtime: Runtime,
 ): Promise<(Pick<LogHistory, 'runs'> & { index: number; term: number }) | undefined> {
-  if (!(await isOwnStore(metadata, runtime))) return undefined;
   const applied = await storedRow(runtime, buckets.meta, consistentIndexKey);
   const history = await storedRow(runtime, buckets.meta, historyKey);
   return applied && { ...parseConsistentIndex(applied), runs: history ? LogHistory.decode(history).runs : [] };
@@ -103,16 +72,15 @@ async function storedHistoryOf(
 
 async function storedRow({ backends, disk }: Runtime, bucket: Bucket, key: string): Promise<Buffer | undefined> {
   if (!(await backends.exists(storeName))) return undefined;
-  if (await disk.exists(storeName)) return rowInFile(disk, bucket, key);
+  // lmdb must not open a corrupt file, so the row is read directly. A store in memory has no file.
+  if (await disk.exists(storeName)) {
+    const file = await disk.open(storeName, { write: false });
+    return readRowInFile(file, bucket, key).finally(() => file.close());
+  }
   const store = await backends.open(storeName);
   try {
     return store.get(bucket, key);
   } finally {
     await store.close();
   }
-}
-
-async function rowInFile(disk: Disk, bucket: Bucket, key: string): Promise<Buffer | undefined> {
-  const file = await disk.open(storeName, { write: false });
-  return readRowInFile(file, bucket, key).finally(() => file.close());
 }

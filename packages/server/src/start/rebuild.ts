@@ -64,8 +64,9 @@ export async function rebuildStore(parts: RebuildOptions): Promise<void> {
   const { clusterId } = recovery.metadata;
   const { snapshot, hardState, entries } = recovery;
   const lastIndex = entries.at(-1)?.index ?? snapshot?.index ?? 0;
+  const isOwn = await isOwnStore(recovery.metadata, runtime);
   // The index of another cluster's store says nothing about this log.
-  const storedIndex = (await isOwnStore(recovery.metadata, runtime)) ? parts.storedIndex : undefined;
+  const storedIndex = isOwn ? parts.storedIndex : undefined;
   const isLogVerified = storedIndex !== undefined && storedIndex <= lastIndex;
   const committed = entries.filter(({ index }) => index <= Math.max(hardState.commit, storedIndex ?? 0));
   const isAlone = isOnlyMember(recovery) && isOnlyMember({ ...recovery, entries: committed });
@@ -84,7 +85,7 @@ export async function rebuildStore(parts: RebuildOptions): Promise<void> {
   const pause = (): Promise<void> => nextTurn(clock);
   const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
   const followerFloor = isLogVerified ? floor : Math.max(floor, storedIndex ?? 0);
-  const history = await historyOf(recovery, runtime);
+  const history = await historyOf(recovery, isOwn ? runtime : undefined);
   const isReplayable = isLogVerified && snapshot === undefined;
   const received = await new Search(parts, urls, snapshotter, {
     floor,
