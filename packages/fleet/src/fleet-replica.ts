@@ -1,7 +1,7 @@
 /**
  * One of any number of identical replicas, of which the leader seats a few as voters
  * (seat-rules.ts). This class performs the I/O of the state machine in replica-state.ts:
- * one loop takes it through discovery, its successive members and their retirement, and another reports to the leader.
+ * one loop takes it through discovery and its successive members, and another reports to the leader.
  * Calls go to the replica's own member while that is a voter, and otherwise to another voter's peer
  * port.
  */
@@ -15,6 +15,7 @@ import {
   type Random,
   type Timer,
   unlessAborted,
+  withSignal,
 } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import {
@@ -25,7 +26,6 @@ import {
   ownPeerOf,
   ownUrlsOf,
   readSeatFile,
-  recoverSeat,
   type SeatRecord,
   Startup,
   YieldedError,
@@ -41,29 +41,26 @@ import {
 } from '@quorate/proto';
 import { type ServiceMethod, StatusError } from '@quorate/rpc';
 import {
-  corruptStoreName,
-  type DataFault,
   dataFaultOf,
   isEarlierEpoch,
   type Member,
   type MemberData,
   type NewMember,
-  prepareReplay,
   type ReplicaHealth,
   type Runtime,
   requestTimeoutMs,
-  walDirectory,
 } from '@quorate/server';
+import { DataKeeper, type DataOwner } from './data-keeper.ts';
 import { Departure } from './departure.ts';
 import { FleetDiscovery, type FoundCluster, type ReportedCluster } from './fleet-discovery.ts';
-import { FleetMonitor, setAsideAdvice } from './fleet-monitor.ts';
+import { FleetMonitor } from './fleet-monitor.ts';
 import { foreignReason, LeaderFinder, supersededReason, unlistedReason, unmanagedReason } from './leader-finder.ts';
 import { failingChannel, MovableChannel } from './movable-channel.ts';
 import { Opening } from './opening.ts';
 import type { OpeningGateOptions } from './opening-gate.ts';
 import { peerMethodsOf } from './peer-methods.ts';
 import { targetsOf } from './peer-target.ts';
-import { awaitRelease, mayReplay, quarantineTimeoutMs, unhealedError } from './quarantine.ts';
+import { quarantineTimeoutMs, unhealedError } from './quarantine.ts';
 import { ReplacementTracker } from './replacement-tracker.ts';
 import type { LeaveMode, Replica, ReplicaStatus } from './replica.ts';
 import {
@@ -79,7 +76,7 @@ import {
   seatIn,
   voterIn,
 } from './replica-state.ts';
-import { disposalOf, finishRetirement, listSetAside, retire, setAsideMax } from './retirement.ts';
+import { setAsideMax } from './retirement.ts';
 import { reportIntervalMs, SeatKeeper } from './seat-keeper.ts';
 import { carryOverCluster, SeatRecorder } from './seat-recorder.ts';
 import { unavailable, VoterChannel } from './voter-channel.ts';
@@ -130,7 +127,7 @@ const faultLengthMax = 300;
 
 const noVoterHere = failingChannel(() => unavailable('this replica is not a voter', '', false));
 
-export class FleetReplica implements Replica, ReportedCluster {
+export class FleetReplica implements Replica, ReportedCluster, DataOwner {
   readonly channel: MovableChannel;
   readonly #options: FleetReplicaOptions;
   readonly #remote: VoterChannel;
@@ -139,6 +136,7 @@ export class FleetReplica implements Replica, ReportedCluster {
   readonly #finder: LeaderFinder;
   readonly #opening: Opening;
   readonly #monitor: FleetMonitor;
+  readonly #data: DataKeeper;
   readonly #departure: Departure;
   readonly #startedMs: number;
   readonly #seat: SeatRecorder;
@@ -153,7 +151,6 @@ export class FleetReplica implements Replica, ReportedCluster {
   #runtime!: Runtime;
   /** The latest member, until the replica has retired it. */
   #member: Member | undefined;
-  #isListingSetAside = false;
   #running: Promise<void> = Promise.resolve();
   #nextSeat = new Deferred<bigint | string>();
   /** Ends the pause before the next report. */
@@ -189,6 +186,13 @@ export class FleetReplica implements Replica, ReportedCluster {
       hasSeat: () => this.#voter() !== undefined,
       secondCluster: () => memberIn(this.#state.phase)?.secondCluster,
     });
+    this.#data = new DataKeeper(this, {
+      ...options,
+      finder: this.#finder,
+      monitor: this.#monitor,
+      recorder: this.#seat,
+      closed: this.#closed.signal,
+    });
     this.#departure = new Departure(clock, () => memberIn(this.#state.phase)?.isConnectedToQuorum === true);
     this.#startedMs = clock.nowMs();
     if (options.isLeaving === true) this.#departure.begin();
@@ -208,6 +212,25 @@ export class FleetReplica implements Replica, ReportedCluster {
 
   get voterUrls(): readonly string[] {
     return this.#finder.memberUrls;
+  }
+
+  get state(): ReplicaState {
+    return this.#state;
+  }
+
+  get isOpen(): boolean {
+    return this.#opening.isOpen;
+  }
+
+  openWithoutMember(seat: SeatRecord): Promise<MemberHost> {
+    this.#recall(seat);
+    return this.#options.openHost(this.#hostContext(this.#closed.signal));
+  }
+
+  released(clusterId: bigint, response: PeerSeatResponse): void {
+    this.#healingTimer?.cancel();
+    this.#dispatch({ type: 'released', clusterId, response });
+    this.#useVoters(response);
   }
 
   async compacted(): Promise<void> {
@@ -288,7 +311,9 @@ export class FleetReplica implements Replica, ReportedCluster {
       } finally {
         await this.#seat.settled();
       }
-      await this.#retire();
+      const type = await this.#data.retire(this.#runtime, this.#member);
+      if (type !== undefined) this.#dispatch({ type });
+      if (type === 'retired') this.#departure.hasNoSeat();
       this.#member = undefined;
     }
   }
@@ -322,8 +347,7 @@ export class FleetReplica implements Replica, ReportedCluster {
     this.#runtime = host.runtime;
     let member: Member;
     try {
-      await finishRetirement(this.#runtime);
-      this.#monitor.updateSetAside(await listSetAside(this.#runtime));
+      await this.#data.prepare(this.#runtime);
       const data = (await startup.recover()) ?? (await this.#create(startup, context.stop));
       member = await this.#run(startup, data);
     } catch (error) {
@@ -396,84 +420,6 @@ export class FleetReplica implements Replica, ReportedCluster {
     if (isListedAt({ id, peerUrls }, members)) this.#finder.learn({ leader: noMember, members });
   }
 
-  /** Deals with the data of the member that has just stopped. */
-  async #retire(): Promise<void> {
-    const { config, logger, notices } = this.#options;
-    const { phase } = this.#state;
-    if (phase.at !== 'retiring') return;
-    const release = phase.release ?? (await this.#heal(phase.fault!));
-    if (release === undefined) return;
-    const { clusterId, epoch, members: knownMembers } = this.#state.cluster;
-    const peerUrls = this.#opening.isOpen ? ownUrlsOf(config) : undefined;
-    const { fault } = this.#state.phase as typeof phase;
-    const disposal = disposalOf(this.#member, release, fault?.kind);
-    const directory = await retire(this.#runtime, disposal, { clusterId, epoch, knownMembers, peerUrls });
-    if (directory === undefined) logger.info('gave up the seat, and deleted data that the leader has');
-    else notices.warn('gave up the seat, and set the data aside', { directory, advice: setAsideAdvice });
-    this.#dispatch({ type: 'retired' });
-    this.#departure.hasNoSeat();
-  }
-
-  /** Resolves with the release, or with undefined if the store is rebuilt instead or the replica is closed. */
-  async #heal(fault: DataFault): Promise<PeerSeatResponse | undefined> {
-    const { signal } = this.#closed;
-    await this.#seat.mark(this.#runtime.disk, fault);
-    if (signal.aborted) return undefined;
-    if (!(await mayReplay(fault, this.#runtime))) {
-      return this.#quarantine(fault).catch((error: unknown) => {
-        if (error !== signal.reason) throw error;
-        return undefined;
-      });
-    }
-    await prepareReplay(this.#runtime);
-    this.#options.notices.warn('the store of this replica is corrupt; rebuilding it from the log', {
-      reason: fault.error.message,
-      movedTo: corruptStoreName,
-    });
-    this.#dispatch({ type: 'rebuilding' });
-    return undefined;
-  }
-
-  /** Keeps the ports open without a member, until a quorum has confirmed that it can do without this one. */
-  async #quarantine(fault: DataFault): Promise<PeerSeatResponse> {
-    const { config, notices, onWait, openHost } = this.#options;
-    const seat = await recoverSeat(this.#runtime.disk, walDirectory);
-    if (seat === undefined) throw unhealedError(fault);
-    notices.warn('the data of this replica must not serve; it gives up its seat once a quorum can do without it', {
-      reason: fault.error.message,
-    });
-    onWait?.(unhealedError(fault));
-    const hasDiverged = seat.divergence !== undefined;
-    const known = this.#state.isConfirmed && !hasDiverged ? this.#state.cluster : seat;
-    // The leader may lack the latest members of a diverged history.
-    const own = hasDiverged ? known.members.filter(({ id }) => id === seat.memberId) : [];
-    const report = { ...known, members: own.length > 0 ? own : known.members, fault: `${config.name}: ${fault.kind}` };
-    this.#recall(seat);
-    const host = await openHost(this.#hostContext(this.#closed.signal));
-    try {
-      const response = await awaitRelease(host.runtime, this.#finder, report, this.#closed.signal);
-      this.#healingTimer?.cancel();
-      onWait?.(undefined);
-      this.#dispatch({ type: 'released', clusterId: known.clusterId, response });
-      this.#useVoters(response);
-      return response;
-    } finally {
-      await host.close();
-    }
-  }
-
-  /** Notices that an operator has deleted set-aside data. A slow disk must not delay the reports. */
-  #refreshSetAside(): void {
-    if (this.#isListingSetAside || this.#monitor.findings.setAside === 0) return;
-    this.#isListingSetAside = true;
-    listSetAside(this.#runtime)
-      .then((paths) => this.#monitor.updateSetAside(paths))
-      .catch((error: unknown) => this.#options.logger.debug('cannot list set-aside data', { reason: String(error) }))
-      .finally(() => {
-        this.#isListingSetAside = false;
-      });
-  }
-
   #hostContext(stop: AbortSignal): MemberHostContext {
     return {
       stop,
@@ -528,9 +474,8 @@ export class FleetReplica implements Replica, ReportedCluster {
     const timeoutMs = requestTimeoutMs(this.#options.config);
     const request = RangeRequest.encode(RangeRequest.create({ key: Buffer.from([0]), keysOnly: true }));
     // A dial timeout excludes DNS lookups, but a health check must respond in time.
-    const expiry = new Deferred<void>();
-    const timer = this.#options.clock.after(timeoutMs, () => expiry.reject(new KvError('timeout')));
-    await Promise.race([this.channel.connect(timeoutMs, signal), expiry.promise]).finally(() => timer.cancel());
+    const limits = { clock: this.#options.clock, signals: [], timeoutMs, timeoutError: () => new KvError('timeout') };
+    await withSignal(limits, (expiry) => unlessAborted(this.channel.connect(timeoutMs, signal), expiry));
     await this.channel.unary(kvService.methods.range.path, request, { timeoutMs, signal, metadata: {} });
   }
 
@@ -561,7 +506,7 @@ export class FleetReplica implements Replica, ReportedCluster {
         // The members that this one knows may all have been replaced, or have moved.
         this.#finder.addSearchResults(await member.search());
       }
-      this.#refreshSetAside();
+      this.#data.refreshSetAside(this.#runtime);
       this.#route();
       this.#tryToOpen(undefined);
       const isUrgent = !isConfirmed || !this.#opening.isOpen || this.#isChangingRole() || this.#departure.isWaiting;

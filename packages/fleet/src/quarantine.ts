@@ -36,8 +36,9 @@ export async function mayReplay({ error }: DataFault, runtime: Runtime): Promise
 }
 
 /**
- * Reports for a stopped member until a leader confirms that, which shows that a quorum can do
- * without the member. Rejects with the reason of `stop`.
+ * Sends seat reports on behalf of a stopped member, and resolves once a leader confirms one. A
+ * confirmation needs a quorum, so it shows that the cluster can do without this member. Rejects
+ * with the reason of `stop`.
  */
 export async function awaitRelease(
   { clock, peers, findPeers }: Runtime,

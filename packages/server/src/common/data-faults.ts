@@ -1,4 +1,7 @@
-/** The errors that condemn a member's data, but not its process. Its host may survive them. */
+/**
+ * The errors that mean that a member's data must not serve. They stop the member, but its process may
+ * continue: a fleet's replica rebuilds the store, or sets the data aside and becomes a client.
+ */
 import { CorruptionError, FatalError, type LogFields } from '@quorate/base';
 import type { PeerMember } from '@quorate/proto';
 import { StartError } from './start-error.ts';
@@ -51,11 +54,11 @@ export class RolledBackError extends CorruptionError {
 export class DivergedError extends CorruptionError {
   static readonly advice = 'keep its data directory, and see "A member has diverged" in docs/troubleshooting.md';
 
-  constructor(facts: LogFields) {
+  constructor(facts: LogFields, advice: string = DivergedError.advice) {
     super(
       'wal',
       "this member's log has diverged from the leader's, as if other members were restored from an older copy",
-      { ...facts, advice: DivergedError.advice },
+      { ...facts, advice },
     );
     // The files are intact, so the message omits the "cannot verify" of other corruption.
     this.message = new FatalError(this.reason, this.context).message;
@@ -70,7 +73,10 @@ export function dataFaultOf(error: unknown): DataFault | undefined {
   return isCorrupt ? { kind: 'unusable', error } : undefined;
 }
 
-/** Returns a copy of `error` whose message and context say how to repair the member. */
-export function withAdvice({ subject, reason, context }: CorruptionError, advice: string): CorruptionError {
+/** Returns a copy of `error`, of the same class, whose message and context say how to repair the member. */
+export function withAdvice(error: CorruptionError, advice: string): CorruptionError {
+  const { subject, reason, context } = error;
+  if (error instanceof DivergedError) return new DivergedError(context, advice);
+  if (error instanceof RolledBackError) return new RolledBackError({ ...context, advice });
   return new CorruptionError(subject, reason, { ...context, advice });
 }
