@@ -52,16 +52,17 @@ export function planOf(seed: number, settings: Settings, baseline: Baseline): Pl
     planTriggered(random, sources, allowed(types), baseline);
   const canMissHistory = hasWatchers && names.includes('app-partition') && names.includes('compact');
   const groups = [
-    // A crash separates a write from the step that completes it. An embedded member responds in the
-    // turn in which it commits, so its faults must start earlier. Services publish their commits.
+    // Crash after a commit, to separate a write from the step that completes it. Services publish commit
+    // events too. An embedded member responds in the turn in which it commits, so also crash after its requests.
     after(embedded ? ['request', 'commit'] : ['commit'], named('app-crash')),
     after([embedded ? 'proposal' : 'commit'], [lostResponse(resets)]),
-    // A delay lets the result of a read become stale.
+    // Delay the process after a read, so that the result becomes stale.
     after(embedded ? ['read', 'proposal'] : ['read'], [...named('app-pause'), lateWrite]),
-    // Only a pause delays a call to a service. A second one after a read would only cost replicas their quorum.
+    // Also pause the process for long after a read, because a partition does not delay its calls to a service.
+    // Do that only once after a read of the store: a second paused replica could stop the quorum.
     after(['read'], [longPause]).slice(0, 1),
     after(['service-read'], [longPause]).slice(0, 3),
-    // A partitioned replica loses its write.
+    // Delay a write. Pause an embedded replica instead of partitioning it, which would lose the write.
     embedded ? after(['proposal'], [longPause]).slice(0, 1) : after(['read', 'proposal'], [lateWrite]),
     embedded ? after(['request'], storageCrashes) : [],
     planSpread(random, missedHistory(resets), canMissHistory ? 1 + random.below(3) : 0, runMs),

@@ -34,7 +34,7 @@ export interface ForcedSettings {
   readonly localReads?: boolean | undefined;
   /** Shrinks the members' byte budgets, so that calls wait for memory. */
   readonly tinyBudget?: boolean | undefined;
-  /** Shrinks the limits of the client, the recipes, the RPC layer and the embedding. */
+  /** Shrinks the limits in about half of the modules, unless the seed is calm or does not test the client. */
   readonly smallLimits?: boolean | undefined;
 }
 

@@ -2,10 +2,11 @@
  * A period in which a fleet may have several histories. It starts with a restore or a forced
  * recovery, and ends when one history has prevailed, with no more help than the manual describes.
  */
+import type { CrashPointName } from '@quorate/base';
 import type { LiveMap } from '@quorate/client';
 import { standalonePeerUrl, startMember } from '@quorate/formation';
 import { standaloneTransport } from '@quorate/quorate/internal';
-import { StartError } from '@quorate/server';
+import { type Member, type MemberConfig, StartError } from '@quorate/server';
 import { assertNoViolations } from '../../cluster/sim-cluster.ts';
 import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
 import { Volume } from '../../cluster/volume.ts';
@@ -61,19 +62,42 @@ export async function reunite(fleet: Fleet): Promise<void> {
 
 /** Steps 1 and 2 of a recovery from one voter: stops it, and runs kvd with `--force-new-cluster` until that is ready. */
 export async function forceNewCluster(fleet: Fleet, survivor: Replica): Promise<void> {
-  const { cluster } = fleet;
   fleet.history.mayDiffer = true;
   await fleet.stop(survivor, { leaves: false });
-  const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true };
+  await runForcedKvd(fleet, survivor);
+}
+
+export interface ForcedRun {
+  readonly settings?: Partial<MemberConfig>;
+  /** Cuts the power at this hit of a crash point, unless the member is ready before that. */
+  readonly point?: readonly [CrashPointName, number] | undefined;
+  readonly onReady?: (member: Member) => Promise<void>;
+}
+
+/** Runs kvd with `--force-new-cluster` on the volume of a stopped replica, and stops it once it is ready. */
+export async function runForcedKvd(
+  { cluster }: Fleet,
+  survivor: Replica,
+  { settings, point, onReady }: ForcedRun = {},
+): Promise<void> {
+  const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true, ...settings };
   const run = async (host: ProgramHost): Promise<void> => {
+    if (point !== undefined) sim.arm(...point, 'power');
     const member = await startMember(config, { ...host.runtime(), peers: standaloneTransport(), onChanges() {} });
     await member.published();
+    sim.disarm();
+    await onReady?.(member);
     await member.stop();
   };
   let failure: unknown;
   const program = (host: ProgramHost): Program => {
-    const exited = run(host).catch((error: unknown) => (failure = error));
-    cluster.spawn(exited.then(() => sim.crash('process')));
+    const exit = (error?: unknown): void => {
+      // A crash point throws in a process that is already dead.
+      if (!sim.alive) return;
+      failure = error;
+      sim.crash('process');
+    };
+    cluster.spawn(run(host).then(exit, exit));
     return { stop: () => Promise.resolve() };
   };
   const sim = cluster.createMember(config, { program });

@@ -1,11 +1,9 @@
 /** Scripts the operator of a fleet whose applications make no calls of their own. */
 import type { CrashPointName } from '@quorate/base';
-import { standalonePeerUrl, startMember } from '@quorate/formation';
 import { PutRequest } from '@quorate/proto';
-import { standaloneTransport } from '@quorate/quorate/internal';
-import type { MemberConfig } from '@quorate/server';
-import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
+import type { Member, MemberConfig } from '@quorate/server';
 import { Fleet } from '../fleet/fleet.ts';
+import { runForcedKvd } from '../fleet/forks.ts';
 import type { Replica, ReplicaSpec } from '../fleet/replica.ts';
 import { contextOf } from './sabotage.ts';
 
@@ -66,34 +64,18 @@ export class Scenario {
 
   /** Runs kvd on the directory of a stopped replica. Resolves with its revision, or undefined if it crashed at `point`. */
   async force(
-    { spec }: Replica,
+    replica: Replica,
     point?: [CrashPointName, number],
     settings: Partial<MemberConfig> = {},
     insists = false,
   ): Promise<number | undefined> {
-    const { cluster } = this.fleet;
-    const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true, ...settings };
     let revision: number | undefined;
-    const run = async (host: ProgramHost): Promise<void> => {
-      if (point !== undefined) sim.arm(...point, 'power');
-      const member = await startMember(config, { ...host.runtime(), peers: standaloneTransport(), onChanges() {} });
-      await member.published();
-      sim.disarm();
+    const onReady = async (member: Member): Promise<void> => {
       const put = PutRequest.create({ key: Buffer.from('recovered') });
       if (insists) await new Promise((ok, fail) => member.kv.put(put, { ok, encoded: ok, pieces: ok, fail }));
       revision = member.state.store.currentRevision;
-      await member.stop();
-      sim.crash('process');
     };
-    const program = (host: ProgramHost): Program => {
-      // A crash point throws in a process that is already dead.
-      cluster.spawn(run(host).catch((error: unknown) => (sim.alive ? Promise.reject(error) : undefined)));
-      return { stop: () => Promise.resolve() };
-    };
-    const sim = cluster.createMember(config, { program });
-    sim.volume = spec.volume;
-    sim.start();
-    await cluster.waitFor(() => (sim.alive ? 'kvd to exit' : undefined));
+    await runForcedKvd(this.fleet, replica, { settings, point, onReady });
     return revision;
   }
 
