@@ -25,3 +25,8 @@ export class Deferred<T> {
     this.promise.catch(() => {});
   }
 }
+
+/** Whether `await` would wait for `value`. */
+export function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as PromiseLike<unknown> | null | undefined)?.then === 'function';
+}

@@ -1,7 +1,7 @@
 export { type AbortSources, unlessAborted, withSignal } from './abort.ts';
 export { plainAddress } from './addresses.ts';
 export { debugAssert, enableDebugAsserts, invariant, unreachable } from './assert.ts';
-export { Deferred, microtask } from './async.ts';
+export { Deferred, isThenable, microtask } from './async.ts';
 export { type Backoff, backoffDelayMs } from './backoff.ts';
 export { binarySearch } from './binary-search.ts';
 export { type Clock, nextTurn, sleep, type Timer } from './clock.ts';

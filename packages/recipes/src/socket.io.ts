@@ -125,10 +125,8 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   /** The count for the close notice. */
   #finalServerCount: number | undefined;
   #hasSentCloseNotice = false;
-  /** The timeout of the broadcast whose acknowledgments the next call of `serverCount` is for. */
-  #ackTimeoutMs: number | undefined;
-  /** The ID of that broadcast, unless it is local. */
-  #ackRequestId: string | undefined;
+  /** The broadcast, if any, whose acknowledgments the next call of `serverCount` is for. A local one has no ID. */
+  #ack: { timeoutMs?: number; requestId?: string } = {};
   /** One for each broadcast whose count waits for the discovery. */
   readonly #recipients = new Set<Recipients>();
   /** The unsettled requests that began during the discovery. */
@@ -195,14 +193,14 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   /** Socket.IO has already started the broadcast's timeout, and calls `serverCount` right after this. */
   override broadcastWithAck(...call: Parameters<Adapter['broadcastWithAck']>): void {
     super.broadcastWithAck(...call);
-    this.#ackTimeoutMs = call[1].flags?.timeout || 0;
+    this.#ack.timeoutMs = call[1].flags?.timeout || 0;
   }
 
   override async serverCount(): Promise<number> {
-    const waitMs = (this.#ackTimeoutMs ?? Number.POSITIVE_INFINITY) / 2;
-    const requestId = this.#ackRequestId;
-    const isLocalBroadcast = this.#ackTimeoutMs !== undefined && requestId === undefined;
-    this.#ackTimeoutMs = this.#ackRequestId = undefined;
+    const { timeoutMs, requestId } = this.#ack;
+    this.#ack = {};
+    const waitMs = (timeoutMs ?? Number.POSITIVE_INFINITY) / 2;
+    const isLocalBroadcast = timeoutMs !== undefined && requestId === undefined;
     if (isLocalBroadcast) return 1;
     if (this.#discovery.isComplete || waitMs === 0) return super.serverCount();
     const recipients = requestId === undefined ? undefined : new Recipients(requestId);
@@ -237,7 +235,7 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   }
 
   protected override async doPublish(message: ClusterMessage): Promise<string> {
-    if (message.type === MessageType.BROADCAST && message.data.requestId) this.#ackRequestId = message.data.requestId;
+    if (message.type === MessageType.BROADCAST && message.data.requestId) this.#ack.requestId = message.data.requestId;
     const isLast = message.type === MessageType.ADAPTER_CLOSE;
     await this.#send(isLast ? { ...message, serverCount: this.#finalServerCount } : message);
     // Only connection state recovery uses the offset.

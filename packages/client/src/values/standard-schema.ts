@@ -1,5 +1,6 @@
 /** Validates values with any library that implements Standard Schema (standardschema.dev). */
 import { inspect } from 'node:util';
+import { isThenable } from '@quorate/base';
 
 /** A schema that implements Standard Schema, such as one from Zod, Valibot or ArkType. */
 export interface StandardSchema<Output = unknown> {
@@ -39,9 +40,8 @@ export function toParser(parse: Parser | StandardSchema | null | undefined): Par
 
 /** Throws TypeError if a schema returned a promise, and handles the promise's rejection. */
 function synchronous(result: unknown): unknown {
-  const promise = result as PromiseLike<unknown> | null | undefined;
-  if (typeof promise?.then !== 'function') return result;
-  promise.then(undefined, () => {});
+  if (!isThenable(result)) return result;
+  result.then(undefined, () => {});
   throw new TypeError('the schema returned a promise, but parse supports only synchronous validation');
 }
 

@@ -4,7 +4,7 @@
  * between processes.
  */
 import { AsyncResource } from 'node:async_hooks';
-import { Deferred, type Key, keyFromBytes, keyToBytes, TransientMap, unlessAborted } from '@quorate/base';
+import { Deferred, isThenable, type Key, keyFromBytes, keyToBytes, TransientMap, unlessAborted } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { callerAccess } from '../calls/caller-access.ts';
@@ -299,10 +299,6 @@ function refill<Base>(batch: Batch<Base>): boolean {
   const added = queue.splice(0, end < 0 ? queue.length : end);
   batch.changes = changes.concat(added);
   return added.length > 0;
-}
-
-function isThenable(value: unknown): boolean {
-  return typeof (value as PromiseLike<unknown> | undefined)?.then === 'function';
 }
 
 function stateOf([kv]: readonly KeyValue[]): KeyState {

@@ -1,5 +1,5 @@
 /** Follows the keys of channels, and passes their messages to a handler one at a time. */
-import { debugAssert } from '@quorate/base';
+import { debugAssert, isThenable } from '@quorate/base';
 import {
   type CallOptions,
   EventType,
@@ -129,7 +129,7 @@ export class Subscriber implements Subscription {
       this.#messageRevision = revision;
       try {
         const result = handler(message, channel);
-        if (typeof (result as PromiseLike<unknown> | undefined)?.then === 'function') await result;
+        if (isThenable(result)) await result;
       } catch (error) {
         system().throwUncaught(error);
       }

@@ -32,6 +32,8 @@ export async function finishJob<Data>(
   let rejection: { readonly error: unknown } | undefined;
   for (const result of [{ value }, undefined]) {
     for (const completion of completions) {
+      // A full store would reject a smaller history record too.
+      if (completion !== undefined && isNoSpace(rejection?.error)) continue;
       let isSerializable = false;
       try {
         const ops = finishOps(context, claim, result, completion);
