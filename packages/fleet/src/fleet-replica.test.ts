@@ -1,4 +1,4 @@
-import { MemoryBackendFactory } from '@quorate/backend';
+import { buckets, MemoryBackendFactory } from '@quorate/backend';
 import {
   CorruptionError,
   MemoryDisk,
@@ -124,7 +124,11 @@ test('a store that is corrupt again after its rebuild is not rebuilt a second ti
   const identity = { clusterId: 7n, memberId: 2n, incarnation: own.incarnation };
   await (await Wal.create({ ...runtime, random: new SeededRandom(1), directory: 'wal' }, identity)).close();
   const recover = vi.spyOn(Startup.prototype, 'recover').mockImplementation(async () => {
-    await (await backends.open('db')).close();
+    // Only a store whose index is readable is rebuilt. This is index 0 and term 0, with their inverted copy.
+    const store = await backends.open('db');
+    store.put(buckets.meta, 'consistent_index', Buffer.alloc(32).fill(0xff, 16));
+    store.commit();
+    await store.close();
     throw corruption;
   });
 
