@@ -130,6 +130,7 @@ const workloadCases: Record<string, Case[]> = {
   'client-values': [
     [/although its condition held/, () => vi.spyOn(Values.prototype, 'create').mockResolvedValue(false)],
     [/the conditional delete of \S+ returned true/, () => vi.spyOn(Values.prototype, 'delete').mockResolvedValue(true)],
+    [/which was no state during the call/, () => vi.spyOn(Values.prototype, 'getMany').mockResolvedValue(['stale'])],
     [
       /a stream ended without a header/,
       () => vi.spyOn(Kv.prototype, 'getStream').mockImplementation(async function* () {}),

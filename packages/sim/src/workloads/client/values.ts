@@ -1,5 +1,5 @@
 /**
- * Conditional writes, TTL changes, bulk writes, value watches and range streams. A condition holds
+ * Conditional writes, TTL changes, bulk reads and writes, value watches and range streams. A condition holds
  * when its write is applied, a result tells the truth, and a key expires only after its TTL.
  */
 import { pick } from '../../cluster/random.ts';
@@ -26,7 +26,7 @@ export class Values extends ClientWorkload {
     this.history.onChange((change) => this.#applied(change));
     const restMsMax = pick(this.random, [1_000, 6_000]);
     this.spawn('editor', 2, async (actor) => {
-      const steps = [this.#create, this.#replace, this.#delete, this.#touch, this.#putAll, this.#stream];
+      const steps = [this.#create, this.#replace, this.#delete, this.#touch, this.#putAll, this.#getMany, this.#stream];
       const step = (): Promise<boolean> =>
         pick(this.random, steps)
           .call(this, actor, pick(this.random, keys))
@@ -96,6 +96,18 @@ export class Values extends ClientWorkload {
     await actor.space.text.putAll(entries, this.limits(actor));
     const lost = entries.find(([, value]) => !this.history.changes.some((change) => change.value === value));
     this.expect(lost === undefined, () => `putAll resolved without writing ${lost?.[0]}`);
+  }
+
+  /** Reads more keys than fit in one transaction, while it overwrites them. */
+  async #getMany(actor: Actor): Promise<void> {
+    const { changes, live } = this.history;
+    const state = new Map(keys.map((key) => [key, live.get(key)?.value]));
+    const changeCount = changes.length;
+    const many = Array.from({ length: 130 }, (_, i) => keys[i % keys.length]!);
+    const [found] = await Promise.all([actor.space.text.getMany(many, this.limits(actor)), this.#putAll(actor)]);
+    const matches = (): boolean => many.every((key, i) => found[i] === state.get(key));
+    for (const { key, value } of changes.slice(changeCount)) if (!matches()) state.set(key, value);
+    this.expect(matches(), () => `getMany returned [${[...new Set(found)]}], which was no state during the call`);
   }
 
   async #stream(actor: Actor): Promise<void> {
