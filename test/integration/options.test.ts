@@ -37,7 +37,7 @@ const notNumbers = new Set(
   peerKeyFile peerTrustedCaFile peerCertAllowedCn join rejoinAfterDataLoss autoPromote initialAdvertisePeerUrls
   embedded faults setup run check address realm servesSubrealms servesBelow spareFor user certificateExpiresAt
   certificateEndsAt reportsReady onRole onDeadline failed from onMove onStoreError ifExists optionsFor onCompleted
-  onFailed onGap cron timeZone missed userOf base waitForTimedOutHandlers waitForQuorum defaultJobOptions zone`.split(
+  cursor onFailed onGap cron timeZone missed userOf base waitForTimedOutHandlers waitForQuorum defaultJobOptions zone`.split(
     /\s+/,
   ),
 );

@@ -55,7 +55,7 @@ export {
 } from './queue/errors.ts';
 export type { ActiveJob, Job, JobCompletion, JobFailure, JobHandler, QueueOptions, WorkOptions } from './queue/job.ts';
 export type { JobInfo } from './queue/job-admin.ts';
-export type { CompletedJob, JobHistory } from './queue/job-history.ts';
+export type { CompletedJob, HistoryListing, HistoryListOptions, JobHistory } from './queue/job-history.ts';
 export type { JobState } from './queue/keys.ts';
 export type { JobError, JobErrorCause, JobOptions } from './queue/stored-job.ts';
 export type { AttemptTraceEvent, JobTraceEvent } from './queue/tracing.ts';

@@ -1,6 +1,6 @@
 import { op } from '@quorate/client';
 import { describe, expect, test } from 'vitest';
-import { type ActiveJob, type CompletedJob, Queue, type QueueOptions } from '../queue.ts';
+import { type ActiveJob, type CompletedJob, type HistoryListing, Queue, type QueueOptions } from '../queue.ts';
 import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
@@ -83,6 +83,41 @@ describe('a completed job', () => {
     await clock.run(100);
     expect(await completedData()).toEqual(range(60).reverse());
     expect(await collect(queue.history.list({ limit: 2 }))).toMatchObject([{ data: 59 }, { data: 58 }]);
+  });
+
+  test('is listed once when a cursor continues the listing, while other jobs complete', async () => {
+    const { clock, db, queue, work, completedData } = setUp();
+    for (const i of range(7)) await queue.add(i, { id: `ü/?${i}` });
+    work(() => {}, 4);
+    await clock.run(100);
+    const all = await completedData();
+    const pages: unknown[][] = [];
+    let cursor: string | undefined = '';
+    while (cursor !== undefined) {
+      expect(encodeURIComponent(cursor)).toBe(cursor);
+      const page: HistoryListing<unknown> = new Queue(db, 'tasks').history.list({ limit: 3, cursor });
+      pages.push((await collect(page)).map(({ data }) => data));
+      cursor = page.cursor;
+      await Promise.all([queue.add('newer'), clock.run(100)]);
+    }
+    expect(pages).toEqual([all.slice(0, 3), all.slice(3, 6), [all[6]], []]);
+  });
+
+  test('leaves a valid cursor when a loop stops at it and it is deleted', async () => {
+    const { clock, db, queue, work } = setUp();
+    await queue.addAll(range(3));
+    work(() => {});
+    await clock.run(100);
+    const listing = queue.history.list();
+    for await (const _ of listing) break;
+    const { kvs } = await db.kv.get('queue/tasks/completed/', { prefix: true });
+    await db.kv.delete(kvs[0]!.key);
+    expect(await collect(queue.history.list({ cursor: listing.cursor }))).toMatchObject([{ data: 1 }, { data: 0 }]);
+  });
+
+  test.each(['march', 20, {}])('is not listed from the invalid cursor %j', async (cursor) => {
+    const listing = setUp().queue.history.list({ cursor: cursor as string });
+    await expect(collect(listing)).rejects.toThrow('cursor must be the cursor of an earlier history.list()');
   });
 
   test.each([

@@ -1,11 +1,12 @@
 /** Reads and clears the completed jobs that a queue keeps. */
+import { inspect } from 'node:util';
 import type { KeyValue, Limits, ValueSpace } from '@quorate/client';
-import { eagerGenerator } from '@quorate/client/internal';
+import { eagerGenerator, type OptionTable } from '@quorate/client/internal';
 import { callLimits } from '../shared/call-limits.ts';
-import { scan } from '../shared/scan.ts';
+import { type ScanRange, scan } from '../shared/scan.ts';
 import { type ListOptions, listJobs, listNames, withLimits } from './calls.ts';
 import { deleteRecords } from './history.ts';
-import type { QueueKeys } from './keys.ts';
+import { completedSuffix, type QueueKeys } from './keys.ts';
 import { toJobId } from './options.ts';
 import { decodeJob, type JobError, type StoredCompletion } from './stored-job.ts';
 
@@ -26,6 +27,23 @@ export interface CompletedJob<Data> {
   readonly startedAtMs: number;
   readonly finishedAtMs: number;
 }
+
+/** Options of {@link JobHistory.list}. */
+export interface HistoryListOptions extends ListOptions {
+  /** Continues an earlier listing from its {@link HistoryListing.cursor}. Default: starts at the newest job. */
+  readonly cursor?: string | undefined;
+}
+
+/** An iterator over completed jobs that reports its position. */
+export interface HistoryListing<Data> extends AsyncGenerator<CompletedJob<Data>, void, undefined> {
+  /**
+   * The position after the last job that this iterator has yielded, or undefined if it has yielded
+   * none. It is URL-safe, and stays valid in any process, even after that job was deleted.
+   */
+  readonly cursor: string | undefined;
+}
+
+const historyListNames: OptionTable<HistoryListOptions> = { ...listNames, cursor: true };
 
 /** The jobs that workers have kept because of `keepCompletedMs` or `keepCompletedCount`. */
 export class JobHistory<Data> {
@@ -52,13 +70,16 @@ export class JobHistory<Data> {
   }
 
   /** Lists the completed jobs, newest first. */
-  list(options?: ListOptions): AsyncGenerator<CompletedJob<Data>, void, undefined>;
-  list(options: ListOptions = {}, ...extra: unknown[]): AsyncGenerator<CompletedJob<Data>, void, undefined> {
-    return eagerGenerator(() =>
-      listJobs(callLimits('history.list(options)', options, extra, listNames), (pageSize, call) =>
-        this.#read(pageSize, call),
-      ),
-    );
+  list(options?: HistoryListOptions): HistoryListing<Data>;
+  list(options: HistoryListOptions = {}, ...extra: unknown[]): HistoryListing<Data> {
+    const position: { key?: Buffer } = {};
+    const jobs = eagerGenerator(() => {
+      const { cursor = '', ...rest } = callLimits('history.list(options)', options, extra, historyListNames);
+      const after = cursor === '' ? undefined : this.#parseCursor(cursor);
+      return listJobs(rest, (pageSize, call) => this.#read({ after, pageSize }, call, position));
+    });
+    const get = (): string | undefined => position.key && this.#cursorOf(position.key);
+    return Object.defineProperty(jobs, 'cursor', { get }) as HistoryListing<Data>;
   }
 
   /** Deletes all completed jobs, and returns their number. It works in a full store. */
@@ -72,9 +93,30 @@ export class JobHistory<Data> {
     });
   }
 
-  async *#read(pageSize: number, call: Limits): AsyncGenerator<CompletedJob<Data>, void, undefined> {
-    for await (const kvs of scan(this.#db, { prefix: this.#keys.list('completed'), pageSize }, call))
-      for (const kv of kvs) yield this.#describe(kv);
+  /** Yields jobs, and keeps the key of the last one in `position`. */
+  async *#read(
+    range: Pick<ScanRange, 'after' | 'pageSize'>,
+    call: Limits,
+    position: { key?: Buffer },
+  ): AsyncGenerator<CompletedJob<Data>, void, undefined> {
+    for await (const kvs of scan(this.#db, { ...range, prefix: this.#keys.list('completed') }, call)) {
+      for (const kv of kvs) {
+        position.key = kv.key;
+        yield this.#describe(kv);
+      }
+    }
+  }
+
+  /** A cursor omits the prefix, so that it cannot point outside the history. */
+  #cursorOf(key: Buffer): string {
+    return key.toString('base64url', Buffer.byteLength(this.#keys.list('completed')));
+  }
+
+  /** Returns the key that a cursor stands for. */
+  #parseCursor(cursor: unknown): string {
+    const suffix = typeof cursor === 'string' ? Buffer.from(cursor, 'base64url').toString() : '';
+    if (completedSuffix.test(suffix)) return this.#keys.list('completed') + suffix;
+    throw new TypeError(`cursor must be the cursor of an earlier history.list(), not ${inspect(cursor)}`);
   }
 
   #describe({ key, value }: KeyValue): CompletedJob<Data> {

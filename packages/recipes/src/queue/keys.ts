@@ -48,6 +48,8 @@ export interface CompletedEntry {
 /** The prefix of all queues. The name of a queue is the next path segment. */
 export const queuesPrefix = 'queue/';
 export const jobStates: readonly JobState[] = ['ready', 'delayed', 'active', 'dead'];
+/** Matches the ORDER that follows `completed/` in a key, and captures its time. */
+export const completedSuffix: RegExp = /^(\d{16})-\d{16}-/;
 /** Highest job priority. The lowest is its negative. */
 export const priorityMax = 4_999;
 /** A time in the year 2255. Later times are capped, because keys sort by a 16-digit time. */
@@ -167,7 +169,7 @@ export class QueueKeys {
   /** Splits a key under `completed/`. An invalid one counts as very old. */
   parseCompleted(key: string): CompletedEntry {
     const rest = key.slice(this.list('completed').length);
-    const [order = '', time = timeMicrosMax] = /^(\d{16})-\d{16}-/.exec(rest) ?? [];
+    const [order = '', time = timeMicrosMax] = completedSuffix.exec(rest) ?? [];
     return { id: rest.slice(order.length), finishedAtMs: timeMicrosMax - Number(time) };
   }
 
