@@ -54,9 +54,12 @@ export { grpcTransport } from './transport/grpc-channel.ts';
 export type { GrpcOptions, TlsOptions } from './transport/transport-options.ts';
 export {
   type Atomic,
+  type AtomicMapOptions,
   type AtomicOptions,
   type AtomicPutOptions,
   type AtomicValues,
+  type AtomicValuesWithRanges,
+  type AtomicWithRanges,
   atomically,
   type Isolation,
 } from './values/atomically.ts';

@@ -25,7 +25,7 @@ export const independent: readonly Bug[] = [
     violates: 'safety',
     fault:
       'A commit validates only the reads that found a key, so two transactions that both see a key as absent both commit and one update is lost.',
-    file: 'packages/client/src/values/atomically.ts',
+    file: 'packages/client/src/values/read-set.ts',
     from: "[...this.#reads].map(([key, kv]) => compare.modRevision(keyToBytes(key), '=', kv?.modRevision ?? 0));",
     to: "[...this.#reads].flatMap(([key, kv]) =>\n      kv === undefined ? [] : [compare.modRevision(keyToBytes(key), '=', kv.modRevision)],\n    );",
   },

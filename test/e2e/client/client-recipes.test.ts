@@ -217,6 +217,46 @@ describe('compared with etcd', needsEtcd, () => {
     atomic.put('n', String(Number((await atomic.get('n'))?.toString() ?? 0) + 1));
   }
 
+  describe.each(['kvd', 'etcd'])('ranges in atomically on %s', (server) => {
+    const spaceOf = (name: string) =>
+      connect(server === 'kvd' ? cluster.endpoints : [etcd.endpoint])
+        .namespace('ranges/')
+        .namespace(`${name}/`);
+
+    test.each([
+      ['put', 'g', { reverse: true, limit: 2 }, ['fd', 'gf']],
+      ['put', 'c', { reverse: true, limit: 2 }, ['fd']],
+      ['delete', 'd', { limit: 2 }, ['bd', 'bf']],
+      ['delete', 'f', { limit: 2 }, ['bd']],
+      ['put', 'x', { start: 'w' }, ['', 'x']],
+      ['put', 'e', { start: 'f', end: 'b' }, ['']],
+    ] as const)('with a concurrent %s of %s, the attempts of %j read %j', async (change, key, options, expected) => {
+      const space = spaceOf(key);
+      await space.text.putAll(['b', 'd', 'f'].map((name) => [name, '']));
+      const seen: string[] = [];
+      await atomically(space, async ({ text }) => {
+        seen.push([...(await text.map('', options)).keys()].join(''));
+        text.put('result', '');
+        if (seen.length === 1) await (change === 'put' ? space.text.put(key, '') : space.text.delete(key));
+      });
+      expect(seen).toEqual(expected);
+    });
+
+    test('127 keys fit even if they are read twice, and 128 are rejected without a write', async () => {
+      const space = spaceOf('large');
+      await space.json.putAll(Array.from({ length: 128 }, (_, i) => [String(i), i]));
+      const take = (limit: number): Promise<void> =>
+        atomically(space, async (atomic) => {
+          await atomic.json.map('', { limit: 100 });
+          for (const key of (await atomic.json.map('', { limit })).keys()) atomic.delete(key);
+        });
+      const message = expect.stringContaining('to check: 129, writes: 128); give map a limit');
+      await expect(take(128)).rejects.toMatchObject({ code: 'tooManyOps', message });
+      await take(127);
+      expect([...(await space.json.map(''))]).toEqual([['99', 99]]);
+    });
+  });
+
   test('etcdctl waits for a lock that the client holds', async () => {
     const client = connect(cluster.endpoints);
     const session = await Session.open(client);

@@ -1,6 +1,7 @@
 /** A call of every public function that takes options. The options themselves are not listed here. */
 import { inspect } from 'node:util';
 import {
+  type AtomicWithRanges,
   atomically,
   Client,
   Election,
@@ -113,22 +114,8 @@ const values: Functions = {
   'json.touch': call((db, o) => db.json.touch('k', o), { ttl: 60 }),
   ...methodsOf('LiveMap', ({ db }) => db.json.follow('k'), { sync: (map, o) => map.sync(o) }),
   atomically: call((db, o) => atomically(db, (atomic) => atomic.get('k'), o)),
-  'atomic.put': {
-    prepare: ({ db }) =>
-      new Promise((resolve) => {
-        const committed = atomically(
-          db,
-          (atomic) =>
-            new Promise<void>((done) =>
-              resolve((o) => {
-                done(atomic.json.put('k', 5, o));
-                return committed;
-              }),
-            ),
-        );
-        committed.catch(nothing);
-      }),
-  },
+  'atomic.put': inTransaction(({ json }, o) => json.put('k', 5, o)),
+  'atomic.map': inTransaction(({ json }, o) => json.map('k', o)),
 };
 
 const locks: Functions = {
@@ -369,4 +356,24 @@ async function queueWithJob({ db }: { readonly db: ValueSpace }): Promise<Queue>
   const queue = new Queue(db, 'q');
   await queue.add(1, { id: 'job' });
   return queue;
+}
+
+/** Calls a method of a transaction that is already running, and then commits it. */
+function inTransaction(method: (atomic: AtomicWithRanges, options: never) => unknown): PublicFunction {
+  return {
+    prepare: ({ db }) =>
+      new Promise((resolve) => {
+        const committed = atomically(
+          db,
+          (atomic) =>
+            new Promise<unknown>((done) =>
+              resolve((o) => {
+                done(method(atomic, o));
+                return committed;
+              }),
+            ),
+        );
+        committed.catch(nothing);
+      }),
+  };
 }

@@ -1,31 +1,35 @@
 /**
  * Software transactional memory, modeled on clientv3/concurrency. The callback's writes are
  * buffered and committed in one transaction that validates its reads. A conflict reruns the
- * callback.
+ * callback. See docs/internals/atomically.md.
  */
 import { type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
-import { type Compare, type KeyValue, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
+import { type Compare, KvError, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
 import { type CallOptions, callNames } from '../calls/call-options.ts';
 import type { RetryMode } from '../calls/call-retry.ts';
 import type { Turn } from '../calls/conflict-queues.ts';
 import { checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
-import { type OptionTable, parseOptions } from '../common/check-options.ts';
+import { type OptionTable, parseOptions, parseStrictOptions } from '../common/check-options.ts';
+import { isTooLarge } from '../common/error-kinds.ts';
 import { type Limits, limitNames, within } from '../common/time-limits.ts';
+import { boundNames, type KeyBounds, parseLimit, spanOf } from '../kv/key-span.ts';
 import { type PutOptions, parsePutOptions } from '../kv/ranges.ts';
-import { compare, op } from '../kv/txn.ts';
+import { op } from '../kv/txn.ts';
 import { isCompacted } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
+import { type Pair, ReadSet, type Snapshot } from './read-set.ts';
 import { jsonCodec, readValue, textCodec, type ValueCodec } from './value-codec.ts';
 
 /**
  * Isolation level of {@link atomically}.
  *
- * - `serializableSnapshot`: reads see one revision; the commit fails if a key that was read or
- *   written has changed since.
- * - `serializable`: reads see one revision; the commit fails if a key that was read has changed.
- * - `repeatableReads`: reads may see different revisions; the commit fails if a key that was read
- *   has changed.
+ * - `serializableSnapshot`: like `serializable`, and the commit also fails if a key that it writes
+ *   was put since the first read.
+ * - `serializable`: reads see one revision; the commit fails if a key or a range that was read has
+ *   changed.
+ * - `repeatableReads`: reads may see different revisions, so a range that is read again may have new
+ *   keys; the commit fails if a key or a range that was read has changed.
  * - `readCommitted`: reads may see different revisions, and the commit checks nothing.
  */
 export type Isolation = (typeof isolations)[number];
@@ -86,11 +90,42 @@ export interface Atomic {
   delete(key: Bytes): void;
 }
 
+/** Options of {@link AtomicValuesWithRanges.map}. */
+export interface AtomicMapOptions extends KeyBounds {
+  /** Returns the keys in descending order. */
+  readonly reverse?: boolean;
+  /** Returns only keys after this one, in the direction of the read. */
+  readonly after?: Bytes | undefined;
+  /** Maximum number of keys. Default: 0, for no limit. */
+  readonly limit?: number;
+}
+
+/** Typed access to values and ranges inside a transaction. */
+export interface AtomicValuesWithRanges<Base> extends AtomicValues<Base> {
+  /**
+   * Reads the keys under `prefix` into a Map, in key order. Sees the transaction's own writes. The
+   * commit conflicts if a key was added, modified or deleted in the range, which ends at the last
+   * returned key if the result reaches `limit`.
+   *
+   * The range and each of its keys count toward the server's limit of operations per transaction,
+   * 128 by default. Beyond it, `atomically` rejects and writes nothing.
+   */
+  map<Value extends Base = Base>(prefix: Bytes, options?: AtomicMapOptions): Promise<Map<string, Value>>;
+}
+
+/** The argument of the callback of {@link atomically}: an {@link Atomic} that also reads ranges. */
+export interface AtomicWithRanges extends Atomic {
+  /** Reads and writes JSON values: `await atomic.json.map<User>('user/', { limit: 10 })`. */
+  readonly json: AtomicValuesWithRanges<unknown>;
+  /** Reads and writes string values. */
+  readonly text: AtomicValuesWithRanges<string>;
+}
+
 /**
  * Runs `body` as an optimistic transaction and resolves with its result. `body` runs again whenever
- * a key that it read was modified concurrently, so it must have no side effects other than through
- * its argument. If it throws, nothing is written. After a conflict, a client runs its transactions
- * on the same key one at a time.
+ * a key or a range that it read was modified concurrently, so it must have no side effects other
+ * than through its argument. If it throws, nothing is written. After a conflict, a client runs its
+ * transactions on the same key or prefix one at a time.
  *
  * @example
  * ```ts
@@ -103,7 +138,7 @@ export interface Atomic {
  */
 export async function atomically<T>(
   space: Space,
-  body: (atomic: Atomic) => Promise<T>,
+  body: (atomic: AtomicWithRanges) => Promise<T>,
   options: AtomicOptions = {},
 ): Promise<T> {
   const parsed = parseOptions('atomically', options, atomicNames);
@@ -151,12 +186,7 @@ const atomicNames: OptionTable<AtomicOptions> = {
 
 const ttlNames: OptionTable<CallOptions & Pick<AtomicPutOptions, 'ttl'>> = { ...callNames, ttl: true };
 
-/** Keys read at a single revision. */
-interface Snapshot {
-  /** The revision of the reads, or 0 before the first one. */
-  readonly revision: number;
-  readonly pairs: ReadonlyMap<Key, KeyValue | undefined>;
-}
+const mapNames: OptionTable<AtomicMapOptions> = { ...boundNames, reverse: 'flag', after: true, limit: 'number' };
 
 const noLeases: ReadonlyMap<number, bigint> = new Map();
 const emptySnapshot: Snapshot = { revision: 0, pairs: new Map() };
@@ -168,6 +198,7 @@ async function fetchAll(space: Space, keys: readonly Key[], call: CallOptions): 
 }
 
 function snapshotOf(keys: readonly Key[], { header, responses }: TxnResponse): Snapshot {
+  if (keys.length === 0) return emptySnapshot;
   const pairs = keys.map((key, i) => [key, responses[i]?.responseRange?.kvs[0]] as const);
   return { revision: header?.revision ?? 0, pairs: new Map(pairs) };
 }
@@ -185,53 +216,51 @@ function opOf({ op, ttl }: Write, leases: ReadonlyMap<number, bigint>): RequestO
   return RequestOp.create({ requestPut: PutRequest.create({ ...op.requestPut, lease: leases.get(ttl)! }) });
 }
 
+/** Explains why a commit with ranges was too large. Returns any other error unchanged. */
+function explainSize(cause: unknown, compareCount: number, writeCount: number): unknown {
+  const hasTooManyOps = cause instanceof KvError && cause.code === 'tooManyOps';
+  if (!hasTooManyOps && !isTooLarge(cause)) return cause;
+  const error = new KvError(hasTooManyOps ? 'tooManyOps' : 'requestTooLarge', { cause });
+  error.message =
+    `atomically wrote nothing, because the transaction is too large (keys and ranges to check: ${compareCount}, ` +
+    `writes: ${writeCount}); give map a limit or narrower bounds, write less, or raise ` +
+    (hasTooManyOps ? 'maxTxnOps (--max-txn-ops)' : 'maxRequestBytes (--max-request-bytes)');
+  return error;
+}
+
 /** One attempt of a transaction. */
-class Attempt implements Atomic {
-  readonly json: AtomicValues<unknown> = this.#valuesOf(jsonCodec);
-  readonly text: AtomicValues<string> = this.#valuesOf(textCodec);
+class Attempt implements AtomicWithRanges {
+  readonly json: AtomicValuesWithRanges<unknown> = this.#valuesOf(jsonCodec);
+  readonly text: AtomicValuesWithRanges<string> = this.#valuesOf(textCodec);
   readonly #space: Space;
   readonly #isolation: Isolation;
-  /** Call options for reads. */
-  readonly #reading: CallOptions;
-  /**
-   * Keys fetched before this attempt. Under serializable isolation, later reads use their revision.
-   */
-  readonly #known: Snapshot;
-  readonly #reads = new Map<Key, KeyValue | undefined>();
+  readonly #reads: ReadSet;
   readonly #writes = new Map<Key, Write>();
-  /** Reads in flight, so that concurrent reads of a key share one request. */
-  readonly #fetches = new Map<Key, Promise<KeyValue | undefined>>();
-  /** Revision of the first read. Under serializable isolation, all reads use it. */
-  #revision: number;
-  /** The first read, which determines the revision of the others. */
-  #first: Promise<unknown> | undefined;
+  /** The prefixes of the ranges that were read. */
+  readonly #prefixes: Key[] = [];
   /** True once the callback has returned. */
   #hasReturned = false;
-  /**
-   * True if a read of this attempt hit a compaction. The callback's own `compacted` errors are not
-   * retried.
-   */
-  #wasCompacted = false;
 
   constructor(space: Space, options: { isolation: Isolation; known: Snapshot; reading: CallOptions }) {
+    const { isolation, known, reading } = options;
+    const readsOneRevision = isolation === 'serializable' || isolation === 'serializableSnapshot';
     this.#space = space;
-    this.#isolation = options.isolation;
-    this.#known = options.known;
-    this.#reading = options.reading;
-    this.#revision = options.known.revision;
+    this.#isolation = isolation;
+    this.#reads = new ReadSet(space, { readsOneRevision, known, call: reading });
   }
 
-  /** All keys that were read or written. */
+  /** The keys and prefixes that were read or written. */
   get keys(): ReadonlySet<Key> {
-    return new Set([...this.#reads.keys(), ...this.#writes.keys()]);
+    return new Set([...this.#reads.singleKeys, ...this.#prefixes, ...this.#writes.keys()]);
   }
 
   /** Runs the callback. Returns its result, or `stale` if the read revision was compacted. */
-  async try<T>(body: (atomic: Atomic) => Promise<T>): Promise<{ readonly returned: T } | 'stale'> {
+  async try<T>(body: (atomic: AtomicWithRanges) => Promise<T>): Promise<{ readonly returned: T } | 'stale'> {
     try {
       return { returned: await body(this) };
     } catch (error) {
-      if (this.#wasCompacted && isCompacted(error)) return 'stale';
+      // The callback's own `compacted` errors are not retried.
+      if (this.#reads.wasCompacted && isCompacted(error)) return 'stale';
       throw error;
     }
   }
@@ -239,11 +268,11 @@ class Attempt implements Atomic {
   async get(key: Bytes): Promise<Buffer | undefined> {
     const name = keyFromBytes(toBuffer(key));
     const write = this.#writes.get(name);
-    return write === undefined ? (await this.#read(name))?.value : write.value;
+    return write === undefined ? (await this.#reads.get(name))?.value : write.value;
   }
 
   async revision(key: Bytes): Promise<number> {
-    return (await this.#read(keyFromBytes(toBuffer(key))))?.modRevision ?? 0;
+    return (await this.#reads.get(keyFromBytes(toBuffer(key))))?.modRevision ?? 0;
   }
 
   put(key: Bytes, value: Bytes, options?: AtomicPutOptions): void {
@@ -264,8 +293,8 @@ class Attempt implements Atomic {
   /** Commits the writes. Returns undefined on success, or the current read set after a conflict. */
   async commit(call: CallOptions): Promise<Snapshot | undefined> {
     this.#hasReturned = true;
-    const keys = [...this.#reads.keys()];
-    if (keys.length === 0 && this.#writes.size === 0) return undefined;
+    const keys = this.#reads.singleKeys;
+    if (this.#reads.isEmpty && this.#writes.size === 0) return undefined;
     const ttls = new Set([...this.#writes.values()].flatMap(({ ttl }) => ttl ?? []));
     let response: TxnResponse;
     if (ttls.size === 0) response = await this.#send(keys, noLeases, call);
@@ -284,7 +313,10 @@ class Attempt implements Atomic {
     const success = [...this.#writes.values()].map((write) => opOf(write, leases));
     // On conflict, fetch the read set for the next attempt in the same request.
     const failure = reads.map((key) => op.get(keyToBytes(key)));
-    return this.#space.kv.txn({ compare: this.#checks(), success, failure }, call);
+    const compare = this.#checks();
+    const sent = this.#space.kv.txn({ compare, success, failure }, call);
+    if (!this.#reads.hasRanges) return sent;
+    return sent.catch((error: unknown) => Promise.reject(explainSize(error, compare.length, success.length)));
   }
 
   /** Rejects writes after the callback has returned, which would otherwise be silently lost. */
@@ -292,57 +324,30 @@ class Attempt implements Atomic {
     if (this.#hasReturned) throw new Error('write after the callback of atomically has returned: await each call');
   }
 
-  #valuesOf<Base>(codec: ValueCodec<Base>): AtomicValues<Base> {
+  #valuesOf<Base>(codec: ValueCodec<Base>): AtomicValuesWithRanges<Base> {
     return {
       get: async <Value extends Base>(given: Bytes) => {
         const key = toBuffer(copyBytes(given));
         const value = await this.get(key);
         return value === undefined ? undefined : (readValue(codec, { key, value }) as Value);
       },
+      map: async <Value extends Base>(prefix: Bytes, options: AtomicMapOptions = {}) => {
+        const pairs = await this.#range(prefix, parseStrictOptions('map', options, mapNames));
+        return new Map(pairs.map((pair) => [pair.key.toString(), readValue(codec, pair) as Value]));
+      },
       put: (key, value, options) => this.put(key, codec.encode(value), options),
     };
   }
 
-  get #readsOneRevision(): boolean {
-    return this.#isolation === 'serializable' || this.#isolation === 'serializableSnapshot';
+  #range(prefix: Bytes, options: AtomicMapOptions): Promise<Pair[]> {
+    const { reverse = false, limit } = options;
+    const span = spanOf(prefix, options);
+    this.#prefixes.push(keyFromBytes(toBuffer(prefix)));
+    return this.#reads.range({ span, reverse, limit: parseLimit(limit), writes: new Map(this.#writes) });
   }
 
   #checks(): Compare[] {
     if (this.#isolation === 'readCommitted') return [];
-    const reads = [...this.#reads].map(([key, kv]) => compare.modRevision(keyToBytes(key), '=', kv?.modRevision ?? 0));
-    if (this.#isolation !== 'serializableSnapshot' || this.#reads.size === 0) return reads;
-    const unread = [...this.#writes.keys()].filter((key) => !this.#reads.has(key));
-    return [...reads, ...unread.map((key) => compare.modRevision(keyToBytes(key), '<', this.#revision + 1))];
-  }
-
-  async #read(key: Key): Promise<KeyValue | undefined> {
-    if (this.#reads.has(key)) return this.#reads.get(key);
-    const fetch = this.#fetches.get(key) ?? this.#fetch(key);
-    this.#fetches.set(key, fetch);
-    const kv = await fetch;
-    this.#reads.set(key, kv);
-    return kv;
-  }
-
-  async #fetch(key: Key): Promise<KeyValue | undefined> {
-    if (this.#known.pairs.has(key)) return this.#known.pairs.get(key);
-    if (!this.#readsOneRevision || this.#revision !== 0) return this.#get(key);
-    if (this.#first !== undefined) {
-      await this.#first;
-      return this.#get(key);
-    }
-    const first = this.#get(key);
-    this.#first = first;
-    return first;
-  }
-
-  async #get(key: Key): Promise<KeyValue | undefined> {
-    const at = this.#readsOneRevision ? { revision: this.#revision } : {};
-    const { kvs, header } = await this.#space.kv.get(keyToBytes(key), at, this.#reading).catch((error: unknown) => {
-      this.#wasCompacted ||= isCompacted(error);
-      throw error;
-    });
-    if (this.#revision === 0) this.#revision = header?.revision ?? 0;
-    return kvs[0];
+    return this.#reads.comparisons(this.#isolation === 'serializableSnapshot' ? [...this.#writes.keys()] : []);
   }
 }

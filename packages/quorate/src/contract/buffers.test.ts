@@ -59,7 +59,7 @@ type Method =
   | Exclude<TakingBytes<Exports, ''>, 'Client' | 'grpcTransport'>
   | Exclude<Members<Exports>, 'LiveMap.open'>
   | Members<Omit<Instances, 'Values'> & { Values: api.Values<Uint8Array>; Atomic: api.Atomic }>
-  | `Atomic.${TakingBytes<api.Atomic['text'], 'text.'>}`
+  | `Atomic.${TakingBytes<api.AtomicWithRanges['text'], 'text.'>}`
   | `rpc.${Members<api.Stubs>}`;
 
 /** What a case works with. Its keys `a` and `b` exist, and have the values `1` and `2`. */
@@ -214,6 +214,10 @@ const cases: Record<Method, Case> & Record<`${Method} ${string}`, Case> = {
     }),
   'Atomic.delete': ({ db, key, overwrite }) => atomically(db, async (atomic) => overwrite(atomic.delete(key('a')))),
   'Atomic.text.get': ({ db, key, overwrite }) => atomically(db, ({ text }) => overwrite(text.get(key('a')))),
+  'Atomic.text.map': ({ db, key, overwrite }) =>
+    atomically(db, async ({ text }) => [
+      ...(await overwrite(text.map(key(''), { start: key('a'), end: key('b') }))).values(),
+    ]),
   'Atomic.text.put': ({ db, key, overwrite }) => atomically(db, async ({ text }) => overwrite(text.put(key('a'), '7'))),
 
   'Auth.roleGrantPermission': (it) =>

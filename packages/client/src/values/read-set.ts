@@ -1,0 +1,222 @@
+/**
+ * Reads keys and ranges for one attempt of `atomically`, and builds the comparisons that validate
+ * them. See docs/internals/atomically.md for the invariants.
+ */
+import { type Key, keyFromBytes, keyToBytes } from '@quorate/base';
+import type { Compare, KeyValue } from '@quorate/proto';
+import type { CallOptions } from '../calls/call-options.ts';
+import { zeroKey } from '../common/bytes.ts';
+import { type KeySpan, spanAfter, spanHas, spanThrough } from '../kv/key-span.ts';
+import { compare } from '../kv/txn.ts';
+import { PageCursor } from '../space/pages.ts';
+import { isCompacted } from '../space/range-follower.ts';
+import type { Space } from '../space/space.ts';
+
+/** Keys read at a single revision. */
+export interface Snapshot {
+  /** The revision of the reads, or 0 before the first one. */
+  readonly revision: number;
+  readonly pairs: ReadonlyMap<Key, KeyValue | undefined>;
+}
+
+export interface ReadSetOptions {
+  /** Whether all reads use the revision of the first one. */
+  readonly readsOneRevision: boolean;
+  /** Keys fetched before this attempt, which count as its first read. */
+  readonly known: Snapshot;
+  readonly call: CallOptions;
+}
+
+export interface RangeQuery {
+  readonly span: KeySpan;
+  readonly reverse: boolean;
+  /** Maximum number of keys, or Infinity. */
+  readonly limit: number;
+  /** The transaction's writes so far. A delete has no value. */
+  readonly writes: ReadonlyMap<Key, { readonly value: Buffer | undefined }>;
+}
+
+/** A stored pair, or one that the transaction has written. */
+export type Pair = KeyValue | Pick<KeyValue, 'key' | 'value'>;
+
+/** A span in which no key may have been put after `revision`. */
+interface GuardedSpan {
+  readonly span: KeySpan;
+  readonly revision: number;
+}
+
+/** The part of a range that a result depends on. */
+interface RangeRead extends GuardedSpan {
+  /** The keys in the span that the transaction had written, in ascending order. */
+  readonly written: readonly Key[];
+}
+
+const pageKeysMax = 1_000;
+
+export class ReadSet {
+  readonly #space: Space;
+  readonly #options: ReadSetOptions;
+  /** The version of each key that the callback has seen. An entry never changes. */
+  readonly #reads = new Map<Key, KeyValue | undefined>();
+  readonly #ranges: RangeRead[] = [];
+  /** Reads of single keys, so that concurrent reads of a key share one request. */
+  readonly #fetches = new Map<Key, Promise<KeyValue | undefined>>();
+  /** Revision of the first read, or 0 until it has completed. */
+  #revision: number;
+  /** The first read, which determines the revision of the others. */
+  #first: Promise<unknown> | undefined;
+  #wasCompacted = false;
+
+  constructor(space: Space, options: ReadSetOptions) {
+    this.#space = space;
+    this.#options = options;
+    this.#revision = options.known.revision;
+  }
+
+  /** The keys that were read individually. */
+  get singleKeys(): Key[] {
+    return [...this.#reads.keys()].filter((key) => this.#fetches.has(key));
+  }
+
+  get hasRanges(): boolean {
+    return this.#ranges.length > 0;
+  }
+
+  get isEmpty(): boolean {
+    return this.#reads.size === 0 && !this.hasRanges;
+  }
+
+  /** True if a read failed because its revision was compacted. */
+  get wasCompacted(): boolean {
+    return this.#wasCompacted;
+  }
+
+  /** Returns the stored version of a key. */
+  async get(key: Key): Promise<KeyValue | undefined> {
+    if (this.#reads.has(key)) return this.#reads.get(key);
+    const fetch = this.#fetches.get(key) ?? this.#fetch(key);
+    this.#fetches.set(key, fetch);
+    const kv = await fetch;
+    // A concurrent range may have returned another version first.
+    if (!this.#reads.has(key)) this.#reads.set(key, kv);
+    return this.#reads.get(key);
+  }
+
+  /** Returns the pairs of a range as the transaction sees them, in order. */
+  range(query: RangeQuery): Promise<Pair[]> {
+    return this.#atRevision(async (revision) => {
+      const { span, reverse, limit } = query;
+      const deletedCount = [...this.#overlay(query).values()].filter((pair) => pair === undefined).length;
+      const paging = { span, reverse, revision, pageKeys: Math.min(limit + deletedCount, pageKeysMax) };
+      const stored: KeyValue[] = [];
+      let readAt = revision;
+      const cursor = new PageCursor(this.#space, paging, this.#options.call);
+      // A concurrent read can hide a stored key, so the first page may not be enough.
+      while (cursor.hasMore && (stored.length < limit || this.#visibleCount(query, stored) < limit)) {
+        const { kvs, header } = await cursor.next();
+        readAt ||= header.revision;
+        this.#revision ||= readAt;
+        stored.push(...kvs);
+      }
+      return this.#recordRange(query, stored, readAt);
+    });
+  }
+
+  /**
+   * Returns comparisons that hold if all results are still current, and none of `guardedKeys` was
+   * put since the first read.
+   */
+  comparisons(guardedKeys: readonly Key[]): Compare[] {
+    if (this.isEmpty) return [];
+    const reads = [...this.#reads].map(([key, kv]) => compare.modRevision(keyToBytes(key), '=', kv?.modRevision ?? 0));
+    const unread = guardedKeys.filter((key) => !this.#reads.has(key));
+    const guards = unread.map((key) => compare.modRevision(keyToBytes(key), '<', this.#revision + 1));
+    const spans = this.#ranges.flatMap(({ span, revision, written }) => {
+      const ignored = written.filter((key) => !this.#reads.has(key) && !unread.includes(key));
+      return splitAround(span, ignored).map((part) => ({ span: part, revision }));
+    });
+    return [...reads, ...guards, ...withoutCovered(spans).map(compareSpan)];
+  }
+
+  async #fetch(key: Key): Promise<KeyValue | undefined> {
+    const { known, call } = this.#options;
+    if (known.pairs.has(key)) return known.pairs.get(key);
+    return this.#atRevision(async (revision) => {
+      const { kvs, header } = await this.#space.kv.get(keyToBytes(key), revision === 0 ? {} : { revision }, call);
+      this.#revision ||= header?.revision ?? 0;
+      return kvs[0];
+    });
+  }
+
+  /** Calls `read` with the revision that it must use, or 0 for the current one. */
+  async #atRevision<T>(read: (revision: number) => Promise<T>): Promise<T> {
+    const { readsOneRevision } = this.#options;
+    if (readsOneRevision && this.#revision === 0 && this.#first !== undefined) await this.#first;
+    const reading = read(readsOneRevision ? this.#revision : 0);
+    this.#first ??= reading;
+    try {
+      return await reading;
+    } catch (error) {
+      this.#wasCompacted ||= isCompacted(error);
+      throw error;
+    }
+  }
+
+  /** Returns the earlier reads and writes in a range, which take precedence over its stored pairs. */
+  #overlay({ span, writes }: RangeQuery): Map<Key, Pair | undefined> {
+    const pairs = new Map<Key, Pair | undefined>(this.#reads);
+    for (const [key, { value }] of writes) pairs.set(key, value && { key: keyToBytes(key), value });
+    return new Map([...pairs].filter(([key]) => spanHas(span, keyToBytes(key))));
+  }
+
+  /** Counts the stored keys that also exist for the transaction. */
+  #visibleCount(query: RangeQuery, stored: readonly KeyValue[]): number {
+    const overlay = this.#overlay(query);
+    const keys = stored.map(({ key }) => keyFromBytes(key));
+    return keys.filter((key) => !overlay.has(key) || overlay.get(key) !== undefined).length;
+  }
+
+  /** Returns the result of a query, and records what it depends on. */
+  #recordRange(query: RangeQuery, stored: readonly KeyValue[], revision: number): Pair[] {
+    const { reverse, limit, writes } = query;
+    const merged = new Map([...stored.map((kv) => [keyFromBytes(kv.key), kv] as const), ...this.#overlay(query)]);
+    const pairs = [...merged.values()]
+      .filter((pair) => pair !== undefined)
+      .sort((a, b) => (reverse ? b.key.compare(a.key) : a.key.compare(b.key)))
+      .slice(0, limit);
+    for (const pair of pairs) if ('modRevision' in pair) this.#reads.set(keyFromBytes(pair.key), pair);
+    const span = pairs.length === limit ? spanThrough(query.span, pairs.at(-1)!.key, reverse) : query.span;
+    const written = [...writes.keys()].filter((key) => spanHas(span, keyToBytes(key))).sort();
+    this.#ranges.push({ span, revision, written });
+    return pairs;
+  }
+}
+
+/** Returns the parts of a span between the given keys, which are in ascending order. */
+function splitAround(span: KeySpan, keys: readonly Key[]): KeySpan[] {
+  const parts: (KeySpan | undefined)[] = [span];
+  for (const key of keys) {
+    const rest = parts.pop()!;
+    parts.push(spanAfter(rest, keyToBytes(key), true), spanAfter(rest, keyToBytes(key), false));
+  }
+  return parts.filter((part) => part !== undefined);
+}
+
+/** Drops redundant spans, so that rereading a range does not use up the transaction's limit. */
+function withoutCovered(spans: readonly GuardedSpan[]): GuardedSpan[] {
+  let kept: GuardedSpan[] = [];
+  for (const next of spans) {
+    if (!kept.some((one) => covers(one, next))) kept = [...kept.filter((one) => !covers(next, one)), next];
+  }
+  return kept;
+}
+
+function covers({ span: outer, revision }: GuardedSpan, inner: GuardedSpan): boolean {
+  const { key, rangeEnd } = inner.span;
+  if (revision > inner.revision || key.compare(outer.key) < 0) return false;
+  return outer.rangeEnd.equals(zeroKey) || (!rangeEnd.equals(zeroKey) && rangeEnd.compare(outer.rangeEnd) <= 0);
+}
+
+function compareSpan({ span, revision }: GuardedSpan): Compare {
+  return { ...compare.modRevision(span.key, '<', revision + 1), rangeEnd: span.rangeEnd };
+}
