@@ -5,7 +5,7 @@
 import { sleep } from '@quorate/base';
 import { KvError, LiveMap, op, RpcError, StatusCode } from '@quorate/client';
 import { Calls } from '@quorate/client/internal';
-import { type RequestOp, services, type TxnRequest } from '@quorate/proto';
+import { type Compare, type RequestOp, services, type TxnRequest } from '@quorate/proto';
 import { SharedReplica } from '@quorate/quorate/internal';
 import { afterEach, expect, test, vi } from 'vitest';
 import { HostClock } from '../cluster/host-clock.ts';
@@ -37,6 +37,11 @@ function withoutConditions({ success = [], failure }: Partial<TxnRequest>): Part
   return { success: success.map(strip), failure: failure ?? [] };
 }
 
+function keepComparisons(isKept: (comparison: Compare) => boolean): Saboteur {
+  const filter = (request: Partial<TxnRequest>) => ({ ...request, compare: request.compare?.filter(isKept) ?? [] });
+  return breakCalls([kv.txn.path], (send, request) => send(filter(request)), 100);
+}
+
 const saboteurs = {
   'stale reads': breakCalls([kv.range.path], async (send, request) => {
     const { header } = await send(request);
@@ -54,6 +59,8 @@ const saboteurs = {
   }),
   'ignored conditions': breakCalls([kv.txn.path], (send, request) => send({ ...request, compare: [] })),
   'no conditions': breakCalls([kv.txn.path], (send, request) => send(withoutConditions(request as TxnRequest)), 100),
+  'no range comparisons': keepComparisons(({ rangeEnd }) => rangeEnd.length === 0),
+  'no key comparisons': keepComparisons(({ rangeEnd }) => rangeEnd.length > 0),
   'lost deletes': breakCalls([kv.txn.path, kv.deleteRange.path], (send, request) => {
     const { success } = request as Partial<TxnRequest>;
     if (success === undefined) return send({ key: Buffer.from('none') });
@@ -121,6 +128,8 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['exactly-once', 'false conflicts', 'its caller was told that it was not'],
   ['client-updates', 'stale reads', 'because of a stale value', 'is not a snapshot'],
   ['client-updates', 'ignored conditions', 'after reading', 'lost updates of'],
+  ['client-updates', 'no range comparisons', 'is not serializable'],
+  ['client-updates', 'no key comparisons', 'is not serializable'],
   ['client-updates', 'lost writes', 'was never stored', 'did not commit'],
   ['client-updates', 'false conflicts', 'was applied twice'],
   ['client-updates', 'false rejections', 'was applied despite'],

@@ -1,8 +1,9 @@
 /**
  * Read-modify-write with `update` and `atomically`. No update is lost or applied twice, each one
- * builds on the latest state, and a transaction's reads are current when it commits.
+ * builds on the latest state, and the keys and ranges that a transaction read are current when it
+ * commits, which makes transactions serializable.
  */
-import { type Atomic, atomically } from '@quorate/client';
+import { type Atomic, type AtomicWithRanges, atomically } from '@quorate/client';
 import { chance, pick, shuffled } from '../../cluster/random.ts';
 import { Aborted, type Actor, ClientWorkload, isDefinite, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
@@ -10,7 +11,17 @@ import type { KeyChange } from './key-history.ts';
 /** The values that a transaction read, by key. Null stands for a missing key. */
 type Reads = Record<string, string | null>;
 
+/** A range that a transaction read. */
+interface RangeRead {
+  readonly options: { start: string; end: string; reverse: boolean; limit: number };
+  /** The transaction's earlier writes. */
+  readonly writes: Reads;
+  readonly result: [key: string, value: string][];
+}
+
 const cells = ['cell/0', 'cell/1', 'cell/2'];
+const rows = ['row/0', 'row/1', 'row/2', 'row/3', 'row/4'];
+const isolations = ['serializableSnapshot', 'serializable', 'repeatableReads'] as const;
 
 export class Updates extends ClientWorkload {
   /** IDs of the updates and transactions that were applied. */
@@ -25,10 +36,13 @@ export class Updates extends ClientWorkload {
     this.history.onChange((change, together) => {
       if (change.key.startsWith('list/')) this.#checkAppend(change);
       if (change.key === 'commit') this.#checkCommit(change, together);
+      if (change.key.startsWith('range-commit/')) this.#checkRanges(change, together);
     });
     this.spawn('updater', 2, (actor) => {
       this.repeat(actor, 'updates', () => this.#updateConcurrently(actor));
       for (let i = 0; i < 2; i++) this.repeat(actor, 'a transaction', () => this.#transact(actor), 2_500);
+      const overlap = () => this.concurrently(2, () => this.#transactOnRanges(actor));
+      this.repeat(actor, 'transactions over ranges', overlap, 2_500);
     });
   }
 
@@ -67,7 +81,7 @@ export class Updates extends ClientWorkload {
 
   async #transact(actor: Actor): Promise<void> {
     const id = this.newId(actor);
-    const isolation = pick(this.random, ['serializableSnapshot', 'serializable', 'repeatableReads'] as const);
+    const isolation = pick(this.random, isolations);
     const keys = shuffled(this.random, cells).slice(this.random.below(2));
     const prefetch = cells.filter(() => chance(this.random, 20));
     const limits = this.limits(actor);
@@ -87,8 +101,40 @@ export class Updates extends ClientWorkload {
       atomic.text.put('commit', commit);
       return this.drawHang(limits) ?? commit;
     };
+    await this.#expectCommit(actor, id, atomically(actor.space, body, { ...limits, isolation, prefetch }));
+  }
+
+  /** Alternates between reading a range and inserting, updating or deleting a row. */
+  #transactOnRanges(actor: Actor): Promise<void> {
+    const { random } = this;
+    const id = this.newId(actor);
+    const body = async (atomic: AtomicWithRanges): Promise<string> => {
+      const ranges: RangeRead[] = [];
+      const writes: Reads = {};
+      for (let left = 1 + random.below(2); left > 0; left--) {
+        const bounds = { start: `row/${random.below(2)}`, end: `row/${rows.length - random.below(2)}` };
+        const options = { ...bounds, reverse: chance(random, 50), limit: random.below(4) };
+        const result = [...(await atomic.text.map('row/', options))];
+        ranges.push({ options, writes: { ...writes }, result });
+        const deletes = result.length > 0 && chance(random, 40);
+        const key = deletes ? pick(random, result)[0] : pick(random, rows);
+        if (deletes) atomic.delete(key);
+        else atomic.text.put(key, id);
+        writes[key] = deletes ? null : id;
+        await this.rest(actor, 100);
+      }
+      // A key that all transactions write would cause conflicts that hide a missing comparison.
+      const commit = JSON.stringify({ id, ranges });
+      atomic.text.put(`range-commit/${random.below(8)}`, commit);
+      return commit;
+    };
+    const options = { ...this.limits(actor), isolation: pick(random, isolations) };
+    return this.#expectCommit(actor, id, atomically(actor.space, body, options));
+  }
+
+  async #expectCommit(actor: Actor, id: string, transaction: Promise<string>): Promise<void> {
     try {
-      const commit = await atomically(actor.space, body, { ...limits, isolation, prefetch });
+      const commit = await transaction;
       const isStored = this.history.changes.some(({ value }) => value === commit);
       this.expect(isStored, () => `transaction ${id} returned the result of an attempt that did not commit`);
     } catch (error) {
@@ -115,13 +161,33 @@ export class Updates extends ClientWorkload {
     const { id, reads } = JSON.parse(value!) as { id: string; reads: Reads };
     this.#apply(id);
     for (const [key, read] of Object.entries(reads)) {
-      const written = changes.find((change) => change.key === key);
-      const actual = (written === undefined ? this.history.live.get(key) : written.previous)?.value ?? null;
+      const actual = this.#valueBefore(changes, key);
       this.expect(
         actual === read,
         () => `${id} committed at ${revision} after reading ${key} = ${read}, not ${actual}`,
       );
     }
+  }
+
+  /** Repeats the range reads of a transaction as if it had run alone just before its commit. */
+  #checkRanges({ value, revision }: KeyChange, changes: readonly KeyChange[]): void {
+    const { id, ranges } = JSON.parse(value!) as { id: string; ranges: RangeRead[] };
+    this.#apply(id);
+    for (const { options, writes, result } of ranges) {
+      const serial = (options.reverse ? rows.toReversed() : rows)
+        .filter((key) => key >= options.start && key < options.end)
+        .map((key) => [key, key in writes ? writes[key] : this.#valueBefore(changes, key)])
+        .filter(([, stored]) => stored !== null)
+        .slice(0, options.limit || undefined);
+      const [read, actual] = [JSON.stringify(result), JSON.stringify(serial)];
+      this.expect(read === actual, () => `${id} is not serializable at ${revision}: it read ${read}, not ${actual}`);
+    }
+  }
+
+  /** Returns the value of a key before the latest revision, which consists of `changes`. */
+  #valueBefore(changes: readonly KeyChange[], key: string): string | null {
+    const written = changes.find((change) => change.key === key);
+    return (written === undefined ? this.history.live.get(key) : written.previous)?.value ?? null;
   }
 
   /** Checks that all values existed together at one revision. */
