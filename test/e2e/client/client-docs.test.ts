@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { transformSync } from 'rolldown/utils';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { runModule } from '../../support/cli/kvctl.ts';
 import { freePorts } from '../../support/ports.ts';
@@ -18,10 +19,11 @@ interface Example {
 }
 
 /** Returns the code blocks of a page, named after their headings. */
-function examplesOf(page: string): [Example, ...Example[]] {
+function examplesOf(page: string, languages = 'js'): [Example, ...Example[]] {
   const sections = readFileSync(join(root, 'docs', page), 'utf8').split(/^## /m);
+  const blocks = new RegExp(`^\`{3}(?:${languages})\\n(.*?)^\`{3}$`, 'gms');
   return sections.flatMap((section) =>
-    [...section.matchAll(/^```js\n([\s\S]*?)^```$/gm)].map((block, i) => ({
+    [...section.matchAll(blocks)].map((block, i) => ({
       name: `${section.split('\n')[0]!}${i === 0 ? '' : ` (${i + 1})`}`,
       code: block[1]!,
     })),
@@ -35,6 +37,7 @@ const [queueSetup, ...queue] = examplesOf('queue.md');
 const [schedulerSetup, ...scheduler] = examplesOf('scheduler.md');
 const parts = [...scheduler, ...recipes, ...queue];
 const [opening, ...embedded] = examplesOf('embedding.md');
+const modeling = examplesOf('data-modeling.md', 'js|ts');
 /** Pages on which each example is a complete program. */
 const programs = [
   'clusters.md',
@@ -98,7 +101,12 @@ const embedding = {
   code: `${opening.code}${embedded.map(({ code }) => `{\n${code}}\n`).join('')}await db.close();\n`,
 };
 
-test.each([embedding, ...programs])('docs/$name prints the documented output', async ({ code }) => {
+const dataModeling = {
+  name: 'data-modeling.md',
+  code: `${modeling.map(({ code }) => code).join('')}await db.close();\n`,
+};
+
+test.each([embedding, dataModeling, ...programs])('docs/$name prints the documented output', async ({ code }) => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-embedding-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const shownPorts = [...new Set(code.match(/(?<=127\.0\.0\.1:)\d+/g))];
@@ -106,7 +114,7 @@ test.each([embedding, ...programs])('docs/$name prints the documented output', a
   const placed = code
     .replaceAll(/dataDir: (['`])/g, `dataDir: $1${directory}/`)
     .replaceAll(/(?<=127\.0\.0\.1:)\d+/g, (port) => String(ports[shownPorts.indexOf(port)]));
-  const { stdout, stderr, code: exitCode } = await runModule(placed);
+  const { stdout, stderr, code: exitCode } = await runModule(transformSync('example.ts', placed).code);
   // One example fills its store.
   const warnings = stderr.split('\n').filter((line) => line !== '' && !line.startsWith('(Use `node'));
   // On a busy host, the member may also report that it is still full or has recovered.
@@ -125,6 +133,7 @@ test('the examples compile as strict TypeScript', () => {
     const pages = {
       'client.ts': [connecting, ...others],
       'locks.ts': [locksSetup, ...locks],
+      'data-modeling.ts': [dataModeling],
       'embedding.ts': [opening, ...embedded],
       ...Object.fromEntries(programs.map((program, i) => [`program-${i}.ts`, [program]])),
     };
