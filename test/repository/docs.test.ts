@@ -23,6 +23,7 @@ interface Document {
 
 interface Manifest {
   readonly dependencies?: Readonly<Record<string, string>>;
+  readonly optionalDependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
@@ -268,8 +269,8 @@ describe('tables that repeat the code', () => {
       /^(?:packages\/[a-z]+|test|bench|scripts\/api)\/package\.json$/.test(path),
     );
     const declared = [...manifests.map(({ text }) => text), read('package.json')].flatMap((text) => {
-      const { dependencies, devDependencies } = JSON.parse(text) as Manifest;
-      return Object.keys({ ...dependencies, ...devDependencies });
+      const { dependencies, optionalDependencies, devDependencies } = JSON.parse(text) as Manifest;
+      return Object.keys({ ...dependencies, ...optionalDependencies, ...devDependencies });
     });
     const own = /^(?:@quorate\/|kvd$|kvctl$|quorate$)/;
     const thirdParty = declared.filter((name) => !own.test(name));

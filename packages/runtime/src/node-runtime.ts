@@ -12,7 +12,6 @@ import {
   type StartError,
   walDirectory,
 } from '@quorate/server';
-import { crc32c } from '@quorate/wal';
 import type { DataDir } from './data-dir.ts';
 import { deletionCheck } from './deletion-check.ts';
 import { nodeFileCalls } from './file-calls.ts';
@@ -21,6 +20,7 @@ import { NodeListThreads } from './lists/list-threads.ts';
 import { NodeDisk } from './node-disk.ts';
 import { nodeRandom } from './node-random.ts';
 import { ThreadedPasswords } from './passwords.ts';
+import { acceleratedCrc32c } from './platform/native-crc.ts';
 import { RelocatedDisk } from './relocated-disk.ts';
 
 export interface NodeRuntimeOptions {
@@ -85,7 +85,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     problems,
     crash,
     pastRevisions: pastRevisionsFile(dataDir.pinned, logger),
-    checksum: crc32c,
+    checksum: acceleratedCrc32c(),
     passwords: new ThreadedPasswords(),
     listThreads: new NodeListThreads(logger),
     memory: options.memory,

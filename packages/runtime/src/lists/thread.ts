@@ -2,14 +2,14 @@
 import { constants, getPriority, platform, setPriority } from 'node:os';
 import { type RowFinder, rowFinder } from '@quorate/backend';
 import { type RowList, RowListEncoder } from '@quorate/mvcc';
-import { crc32c } from '@quorate/wal';
+import { acceleratedCrc32c } from '../platform/native-crc.ts';
 import { parentThread } from '../thread-port.ts';
 import type { ListRequest, ListResponse } from './messages.ts';
 
 /** Added to the process's nice value, so that writes take priority when CPU is scarce. */
 const niceness = 5;
 
-const encoder = new RowListEncoder(crc32c);
+const encoder = new RowListEncoder(acceleratedCrc32c());
 let file: { readonly id: number; readonly rows: RowFinder } | undefined;
 
 function rowsOf({ source }: ListRequest): RowFinder {
