@@ -66,7 +66,8 @@ export interface Reply<Res> {
   encoded(bytes: Buffer): void;
   /**
    * Responds with a pre-encoded message in pieces, if it is too large to concatenate without
-   * blocking the event loop. A sole piece is the only user of its ArrayBuffer, which the reply takes.
+   * blocking the event loop. The reply takes the ArrayBuffer of a sole piece, and of any piece that
+   * fills more than half of it, so the caller must not use them again.
    */
   pieces(pieces: readonly Buffer[]): void;
   /**

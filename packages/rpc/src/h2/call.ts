@@ -134,6 +134,7 @@ export class Call extends ServedCall implements Reply<unknown>, ServerStream<unk
     if (!this.respond()) return;
     this.host.options.bytesSent?.add(sizeBytes);
     this.flushHeaders();
+    this.stream.disposable = disposableOf(pieces);
     this.host.sender.messageInPieces(this.stream, pieces, sizeBytes);
     this.finish(okStatus);
   }
@@ -272,4 +273,11 @@ export class Call extends ServedCall implements Reply<unknown>, ServerStream<unk
     }
     host.flushLater();
   }
+}
+
+/** Returns the pieces that are the only one in their ArrayBuffer, and fill more of it than a pooled buffer can. */
+function disposableOf(pieces: readonly Buffer[]): Set<Buffer> {
+  const users = new Map<ArrayBufferLike, number>();
+  for (const { buffer } of pieces) users.set(buffer, (users.get(buffer) ?? 0) + 1);
+  return new Set(pieces.filter(({ buffer, length }) => users.get(buffer) === 1 && 2 * length > buffer.byteLength));
 }

@@ -115,6 +115,15 @@ describe('unary calls', () => {
     expect(await put(on)).toEqual(bytes);
   });
 
+  test('frees the large pieces that it has sent, unless they share their memory', async () => {
+    const [own, shared, pool] = [1, 2, 3].map((fill) => Buffer.alloc(400_000, fill)) as [Buffer, Buffer, Buffer];
+    const pieces = [shared.subarray(0, 399_000), own.subarray(4), pool.subarray(0, 199_000), shared.subarray(399_000)];
+    const expected = Buffer.concat(pieces);
+    const on = await open(putMethods((_request, _call, reply) => reply.pieces(pieces)));
+    expect((await put(on)).equals(expected)).toBe(true);
+    await expect.poll(() => [own.length, shared.length, pool.length]).toEqual([0, 400_000, 400_000]);
+  });
+
   test.each([0, 100, 40_000])('accepts a response in pieces of %d bytes', async (size) => {
     const pieces = Array.from({ length: 20 }, (_, i) => Buffer.alloc(size, i));
     const on = await open(putMethods((_request, _call, reply) => reply.pieces(pieces)));

@@ -1,9 +1,28 @@
 import type { Socket } from 'node:net';
-import { PassThrough } from 'node:stream';
+import { PassThrough, Writable } from 'node:stream';
+import { setImmediate } from 'node:timers/promises';
 import { TLSSocket } from 'node:tls';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ChunkPool, Output } from './output.ts';
+
+test.each([
+  ['frees a buffer only after its write has completed', undefined, 0],
+  ['keeps a buffer whose write has failed', new Error('connection reset'), 100_000],
+])('%s', async (_name, error, remainingBytes) => {
+  const pending: ((error?: Error) => void)[] = [];
+  const socket = new Writable({ write: (_bytes, _encoding, done) => void pending.push(done) }).on('error', () => {});
+  const output = new Output(new ChunkPool());
+  const bytes = Buffer.alloc(100_000);
+  output.append(bytes);
+  output.discardAfterWrite(bytes.buffer);
+  output.flush(socket as Socket);
+  await setImmediate();
+  expect(bytes.length).toBe(100_000);
+  pending[0]!(error);
+  await setImmediate();
+  expect(bytes.length).toBe(remainingBytes);
+});
 
 test('writes data in order and never reuses memory that is still in use', () => {
   const part = fc.oneof(fc.integer({ min: 0, max: 200 }), fc.integer({ min: 3_000, max: 40_000 }));

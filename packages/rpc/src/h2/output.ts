@@ -4,6 +4,7 @@
  * with TLS, when it completes. Otherwise, it is left to the garbage collector.
  */
 import type { Socket } from 'node:net';
+import { discard } from '@quorate/base/node';
 import { isEncrypted } from '../tls/is-encrypted.ts';
 
 const chunkBytes = 32 * 1024;
@@ -32,6 +33,8 @@ export class Output {
   private readonly pool: ChunkPool;
   /** Output that precedes offset `start` of the current chunk. */
   private readonly pieces: Buffer[] = [];
+  /** Buffers to free once the next write has completed. */
+  private spent: ArrayBufferLike[] | undefined = undefined;
   private start = 0;
   private at = 0;
 
@@ -64,6 +67,15 @@ export class Output {
     this.sizeBytes += bytes.length;
   }
 
+  /**
+   * Frees `buffer` once the socket has written everything that was appended so far. Otherwise, large
+   * responses would trigger a full garbage collection after every few dozen megabytes.
+   */
+  discardAfterWrite(buffer: ArrayBufferLike): void {
+    this.spent ??= [];
+    this.spent.push(buffer);
+  }
+
   /** Writes all buffered output to `socket`. */
   flush(socket: Socket): void {
     if (this.sizeBytes === 0) return;
@@ -71,12 +83,14 @@ export class Output {
     const { chunk, pieces } = this;
     // TLS writes never complete synchronously, so recycle the chunk in the write callback.
     const onTaken = isEncrypted(socket) && chunk !== noChunk ? () => this.pool.give(chunk) : undefined;
+    const onWritten = this.spent === undefined ? onTaken : discarding(this.spent, onTaken);
+    this.spent = undefined;
     if (pieces.length === 0) {
-      socket.write(chunk.subarray(0, this.at), onTaken);
+      socket.write(chunk.subarray(0, this.at), onWritten);
     } else {
       this.seal();
       socket.cork();
-      for (let i = 0; i < pieces.length; i++) socket.write(pieces[i]!, i === pieces.length - 1 ? onTaken : undefined);
+      for (let i = 0; i < pieces.length; i++) socket.write(pieces[i]!, i === pieces.length - 1 ? onWritten : undefined);
       socket.uncork();
       pieces.length = 0;
     }
@@ -90,6 +104,7 @@ export class Output {
   /** Discards all buffered output. */
   clear(): void {
     this.pieces.length = 0;
+    this.spent = undefined;
     this.chunk = noChunk;
     this.start = 0;
     this.at = 0;
@@ -107,6 +122,18 @@ export class Output {
     this.start = 0;
     this.at = 0;
   }
+}
+
+/** Returns a write callback that frees `buffers` and calls `next`. */
+function discarding(
+  buffers: readonly ArrayBufferLike[],
+  next: (() => void) | undefined,
+): (error?: Error | null) => void {
+  return (error) => {
+    // After an error, an earlier write may still be reading them.
+    if (!error) for (const buffer of buffers) discard(new Uint8Array(buffer));
+    next?.();
+  };
 }
 
 const noChunk: Buffer = Buffer.alloc(0);

@@ -254,6 +254,7 @@ export class Sender {
       this.output.append(count === first.length ? first : first.subarray(from, from + count));
       left -= count;
       if (from + count === first.length) {
+        if (stream.disposable?.delete(first) === true) this.output.discardAfterWrite(first.buffer);
         sentCount++;
         stream.queueOffset = 0;
       } else {

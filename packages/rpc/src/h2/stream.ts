@@ -24,6 +24,8 @@ export abstract class Stream {
   queue: Buffer[] | undefined = undefined;
   /** Bytes already sent from the first buffer in the queue. */
   queueOffset = 0;
+  /** The queued pieces after which nothing uses their ArrayBuffer. */
+  disposable: Set<Buffer> | undefined = undefined;
   /** Header block that ends the stream once the queue is empty. */
   lastBlock: Buffer | undefined = undefined;
   /** Whether the stream is in the sender's round-robin queue. */
@@ -47,6 +49,7 @@ export abstract class Stream {
   dropQueue(): number {
     const dropped = this.queuedBytes;
     this.queue = undefined;
+    this.disposable = undefined;
     this.queueOffset = 0;
     this.queuedBytes = 0;
     this.lastBlock = undefined;
