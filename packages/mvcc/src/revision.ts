@@ -59,11 +59,11 @@ export function rowKey(main: number, sub: number, tombstone: boolean): Key {
 
 /** Writes a row key to the start of `target`, which must hold 18 bytes, and returns its length. */
 export function writeRowKey(target: Buffer, main: number, sub: number, tombstone: boolean): number {
-  target.writeUInt32BE(Math.floor(main / twoTo32), 0);
-  target.writeUInt32BE(main >>> 0, 4);
+  setUint32(target, 0, Math.floor(main / twoTo32));
+  setUint32(target, 4, main >>> 0);
   target[8] = separator;
-  target.writeUInt32BE(0, 9);
-  target.writeUInt32BE(sub, 13);
+  setUint32(target, 9, 0);
+  setUint32(target, 13, sub);
   if (!tombstone) return revisionKeyLength;
   target[revisionKeyLength] = tombstoneMark;
   return revisionKeyLength + 1;
@@ -111,6 +111,14 @@ export function encodeMark(main: number): Buffer {
 /** Decodes a mark written by {@link encodeMark}. */
 export function decodeMark(bytes: Buffer): number {
   return parseRowKey(bytes.toString('latin1')).main;
+}
+
+/** Like `writeUInt32BE` without its validation, which would run four times for every row that is read. */
+function setUint32(target: Buffer, at: number, value: number): void {
+  target[at] = value >>> 24;
+  target[at + 1] = value >>> 16;
+  target[at + 2] = value >>> 8;
+  target[at + 3] = value;
 }
 
 function uint64At(key: Key, at: number): number {

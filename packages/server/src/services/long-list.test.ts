@@ -9,13 +9,7 @@ import { join } from 'node:path';
 import { type Backend, buckets, lmdbBackendFactory, type PinnedRows, rowFinder } from '@quorate/backend';
 import { type Clock, CorruptionError, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { noLeases, type RowList, RowListEncoder, rowKey, Store, type WantedRows } from '@quorate/mvcc';
-import {
-  KvError,
-  RangeRequest,
-  RangeRequestSortOrder,
-  RangeRequestSortTarget,
-  type RangeResponse,
-} from '@quorate/proto';
+import { KvError, RangeRequest, RangeRequestSortOrder, RangeRequestSortTarget, RangeResponse } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -164,6 +158,18 @@ test('returns identical responses under concurrent writes for all request types'
   expect(threads.rowsMissing).toBeLessThan(threads.rowsRead / 2);
 });
 
+test.each([false, true])('later reads do not overwrite a response (keysOnly: %s)', async (keysOnly) => {
+  put(0, 0);
+  put(1, 300, 3);
+  await backend.commit().done;
+  const response = await send(alone, { limit: 2, keysOnly });
+  await send(alone, { key: Buffer.from(keyOf(2)) });
+  expect(RangeResponse.decode(response).kvs.map(({ key, value }) => [String(key), value])).toEqual([
+    [keyOf(0), Buffer.alloc(0)],
+    [keyOf(1), Buffer.alloc(keysOnly ? 0 : 300, 1)],
+  ]);
+});
+
 test('reads on the main thread if the range is small or no worker is ready', async () => {
   await fill(5_000);
   await send(beside, { limit: 20 });
@@ -232,5 +238,7 @@ test('detects a corrupt row before serving it', async () => {
   corrupted[1_000]! ^= 1;
   backend.put(buckets.key, rowKey(10, 7, false), corrupted);
   await backend.commit().done;
-  await expect(send(beside, {})).rejects.toThrow(CorruptionError);
+  for (const server of [beside, alone]) {
+    for (const keysOnly of [false, true]) await expect(send(server, { keysOnly })).rejects.toThrow(CorruptionError);
+  }
 });

@@ -3,7 +3,7 @@
  * reads the rows that the worker cannot: uncommitted rows, and corrupt ones, which it reports.
  */
 import type { PinnedRows } from '@quorate/backend';
-import type { RowList } from '@quorate/mvcc';
+import type { RangeRest, RowList } from '@quorate/mvcc';
 import { encodeRangePiece, keyValueWithoutValue } from '@quorate/proto';
 import type { ListThreads } from '../runtime.ts';
 import { type RangeReader, type Slice, sliceLimits } from './range-reader.ts';
@@ -17,10 +17,17 @@ const workerLimits = { keysMax: 2_000, sizeBytesMax: 8 * 1024 * 1024 } as const;
 /** Ranges up to this size are read on the main thread, because a handoff would cost more. */
 const short = { keysMax: 2 * sliceLimits.keysMax, sizeBytesMax: sliceLimits.sizeBytesMax } as const;
 
-/** Selects a slice for a worker, unless the rest of the range is short or no worker is ready. */
-export function selectForWorker(reader: RangeReader, { view }: SlicedRead, threads: ListThreads): Slice | undefined {
-  if (reader.rest === undefined) return undefined;
-  const locations = view.locate(reader.rest, workerLimits);
+/**
+ * Replaces the slice that was just selected from `range` with a larger one for a worker, unless
+ * `range` is short or no worker is ready.
+ */
+export function selectForWorker(
+  reader: RangeReader,
+  { view }: SlicedRead,
+  threads: ListThreads,
+  range: RangeRest,
+): Slice | undefined {
+  const locations = view.locate(range, workerLimits);
   const { revisions, sizeBytes, rest } = locations;
   const isShort = rest === undefined && revisions.length / 2 <= short.keysMax && sizeBytes <= short.sizeBytesMax;
   return isShort || !threads.areReady() ? undefined : reader.advance(locations);
@@ -43,6 +50,8 @@ export function* encodeOnWorker(
     };
     threads.read({ revisions, sizeBytes, keysOnly }, () => pinRows(read), done);
   };
+  // Node.js delivers all waiting messages of a worker in one turn.
+  yield;
   if (list === undefined) return [reader.encode(slice)];
   return fillGaps(list, revisions, (missing) => {
     const records = read.view.recordsAt(missing);

@@ -82,7 +82,7 @@ export class RangeReader {
     return { revisions: [], records, sizeBytes: records.reduce((sum, { length }) => sum + rowHeadBytes + length, 0) };
   }
 
-  /** Selects rows that were located at the start of {@link rest}. */
+  /** Makes `locations` the current slice, so that the next one follows it. */
   advance(locations: RowLocations): Slice {
     this.#rest = locations.rest;
     this.isDone = locations.rest === undefined;

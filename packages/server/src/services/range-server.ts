@@ -160,12 +160,13 @@ export class RangeServer {
     const threads = this.#scarceMemory === undefined ? this.#options.listThreads : undefined;
     const pieces = [head];
     for (let bytes = 0; ; yield) {
-      const long = threads && selectForWorker(reader, read, threads);
-      const slice = long ?? reader.select();
+      const { rest } = reader;
+      const slice = reader.select();
+      const long = reader.isDone ? undefined : threads && rest && selectForWorker(reader, read, threads, rest);
       reserved?.reserve(bytes + reader.sorterBytes, 'growing');
       if (reader.isDone && bytes === 0 && long === undefined) return reader.encode(slice, head, reader.tail());
-      if (slice.sizeBytes > 0) {
-        for (const piece of long ? yield* encodeOnWorker(reader, read, threads, long) : [reader.encode(slice)]) {
+      if ((long ?? slice).sizeBytes > 0) {
+        for (const piece of long ? yield* encodeOnWorker(reader, read, threads!, long) : [reader.encode(slice)]) {
           pieces.push(piece);
           bytes += piece.length;
         }

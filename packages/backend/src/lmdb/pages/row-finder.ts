@@ -39,6 +39,8 @@ export class RowFinder {
   /** The page that holds the found value, or undefined if `#at` is a file offset. */
   #page: Buffer | undefined;
   #at = 0;
+  /** The page number of the leaf that was searched last, if it belongs to the current commit. */
+  #leaf: number | undefined;
 
   constructor(read: ReadAt) {
     this.#read = read;
@@ -50,25 +52,34 @@ export class RowFinder {
     if (newest === undefined) throw new Error('invalid meta page');
     if (newest.transaction === this.#meta?.transaction) return;
     this.#meta = newest;
+    this.#leaf = undefined;
     this.#numbers.fill(-1);
   }
 
   /** Looks up `key`, which starts with its bucket id, and returns whether the row exists. */
   find(key: Buffer): boolean {
-    let number = this.#meta?.main.root;
-    for (let depth = 0; number !== undefined && depth < depthMax; depth++) {
-      const page = this.#pageAt(number);
-      const node = lastUpTo(page, key);
-      if (kindOf(page) === PageKind.branch) number = childAt(page, node);
-      else return node >= 0 && this.#take(page, node, key);
-    }
-    return false;
+    // Keys that were written together are often listed together.
+    return this.#findBelow(this.#leaf, key) || this.#findBelow(this.#meta?.main.root, key);
   }
 
   /** Copies the value of the most recently found row. */
   copyTo(target: Buffer, at: number): void {
     if (this.#page === undefined) this.#read(target, at, this.sizeBytes, this.#at);
     else this.#page.copy(target, at, this.#at, this.#at + this.sizeBytes);
+  }
+
+  #findBelow(top: number | undefined, key: Buffer): boolean {
+    let number = top;
+    for (let depth = 0; number !== undefined && depth < depthMax; depth++) {
+      const page = this.#pageAt(number);
+      const node = lastUpTo(page, key);
+      if (kindOf(page) !== PageKind.branch) {
+        this.#leaf = number;
+        return node >= 0 && this.#take(page, node, key);
+      }
+      number = childAt(page, node);
+    }
+    return false;
   }
 
   #take(page: Buffer, node: number, key: Buffer): boolean {
