@@ -1,9 +1,9 @@
 /** The typed API behaves like a sorted map on every kind of handle. */
 import { scaled } from '@quorate/base/testing';
+import { addPrefixReader, checkValuesModel, modelTxnOps } from '@quorate/client/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { Client } from '../index.ts';
 import { handleKinds, openHandle } from '../testing/handles.ts';
-import { addPrefixReader, checkValuesModel, modelTxnOps } from '../testing/values-model.ts';
 
 test.for(handleKinds)('%s', async (kind) => {
   const { db, dispose } = await openHandle(kind, { maxTxnOps: modelTxnOps });
@@ -26,7 +26,12 @@ test('getMany and a descending map exceed the size limits of one call', async ()
 test('a user who may read only one prefix', async () => {
   const { member, dispose } = await openHandle('Client', { maxTxnOps: modelTxnOps });
   onTestFinished(dispose);
-  const reader = await addPrefixReader(member.auth, `127.0.0.1:${member.clientPorts[0]}`);
+  const reader = new Client({
+    endpoints: [`127.0.0.1:${member.clientPorts[0]}`],
+    username: 'reader',
+    password: 'secret',
+  });
   onTestFinished(() => reader.close());
+  await addPrefixReader(member, reader);
   await checkValuesModel(member, scaled(15), reader);
 });

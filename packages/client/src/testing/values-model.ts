@@ -4,8 +4,8 @@
  */
 import { deepStrictEqual, rejects } from 'node:assert';
 import { testSeed } from '@quorate/base/testing';
-import { type Bytes, Client, type Namespace, op, type Values } from '@quorate/client';
 import fc from 'fast-check';
+import { type Bytes, type Client, type Namespace, op, type Values } from '../index.ts';
 
 type Store = Pick<Namespace, 'kv' | 'text' | 'json' | 'bytes' | 'namespace'>;
 
@@ -67,8 +67,8 @@ export async function checkValuesModel(db: Store, numRuns: number, reader: Store
   await fc.assert(property, { numRuns, seed: testSeed(), unbiased: true });
 }
 
-/** Enables authentication, with the password `secret` for root. Returns the client of a user who may read one prefix. */
-export async function addPrefixReader(auth: Client['auth'], endpoint: string): Promise<Client> {
+/** Enables authentication for `root` and `reader`, whose password is `secret`. `reader` may read only one prefix. */
+export async function addPrefixReader({ auth }: Pick<Client, 'auth'>, reader: Store): Promise<void> {
   for (const name of ['root', 'reader']) {
     await auth.userAdd(name, 'secret');
     await auth.roleAdd(name);
@@ -76,11 +76,9 @@ export async function addPrefixReader(auth: Client['auth'], endpoint: string): P
   }
   await auth.roleGrantPermission('reader', 'READ', readablePrefix, { prefix: true });
   await auth.enable();
-  const reader = new Client({ endpoints: [endpoint], username: 'reader', password: 'secret' });
   await rejects(reader.text.count(''), { code: 'permissionDenied' });
   await rejects(reader.text.getMany([readablePrefix, 'other']), { code: 'permissionDenied' });
   await rejects(reader.text.deletePrefix(readablePrefix), { code: 'permissionDenied' });
-  return reader;
 }
 
 interface World {
