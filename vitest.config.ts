@@ -1,12 +1,13 @@
 /**
  * How the files of each project run. test/support/vitest/suites.ts assigns the files.
- * `--mode quick` and `--mode full` only select the files of one suite; without a mode, vitest runs both.
+ * `--mode quick` and `--mode full` run one suite, and print only progress and failures.
+ * Without a mode, vitest runs both.
  *
  * Groups of projects run one after another:
  *
  * | group | projects | workers |
  * |---|---|---|
- * | 0 | unit tests, also on newer versions of Node.js, and a sample of simulator seeds | all cores but one, at least 3 |
+ * | 0 | unit tests, also on newer versions of Node.js | all cores but one, at least 3 |
  * | 1 | tests that start processes and spend most of their time waiting | 3 |
  * | 2 | tests that assert deadlines, alongside CPU-bound tests at a lower priority | 3 |
  * | 3 | fault scripts, which time out on a busy host | 1 |
@@ -88,16 +89,18 @@ const projects: Readonly<Record<Project, Settings>> = {
   faults: { ...built, env: {}, sequence: { groupOrder: 3 } },
 };
 
+const quietReporters = ['minimal', './test/support/vitest/progress-reporter.ts'];
+
 export default defineConfig(({ mode }) => ({
   test: {
     pool: 'forks',
-    // Property tests and simulations allocate many short-lived objects.
-    execArgv: ['--max-semi-space-size=32'],
+    // Property tests and simulations allocate many short-lived objects. Many unit tests provoke warnings.
+    execArgv: ['--max-semi-space-size=32', ...(mode === 'quick' ? ['--disable-warning=QuorateWarning'] : [])],
     // Some unit tests wait for sockets and timers, so two cores need three workers to stay busy.
     maxWorkers: Math.max(3, availableParallelism() - 1),
     // Lets projects share transformed modules.
     experimental: { fsModuleCache: true },
-    reporters: ['default', './scripts/summary-reporter.mjs'],
+    reporters: [...(isSuite(mode) ? quietReporters : ['default']), './scripts/summary-reporter.mjs'],
     setupFiles: ['test/support/vitest/byte-equality.ts', 'test/support/vitest/debug-asserts.ts'],
     sequence: { sequencer: LongestFirst },
     projects: projectsOf(mode).map((test) => ({
@@ -108,9 +111,13 @@ export default defineConfig(({ mode }) => ({
   },
 }));
 
+function isSuite(mode: string): boolean {
+  return mode === 'quick' || mode === 'full';
+}
+
 function projectsOf(mode: string): Settings[] {
   const files = testFiles();
-  const selected = mode === 'quick' || mode === 'full' ? files.filter((path) => suiteOf(path) === mode) : files;
+  const selected = isSuite(mode) ? files.filter((path) => suiteOf(path) === mode) : files;
   const once = Object.entries(projects).map(([name, settings]) => ({
     ...settings,
     name,

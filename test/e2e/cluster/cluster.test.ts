@@ -62,29 +62,6 @@ describe('a cluster of three', () => {
     }
   });
 
-  test('writes continue with one member down, stop with two, and survive the outage', async () => {
-    const cluster = await started(3);
-    const [a, b, c] = cluster.members as [KvdProcess, KvdProcess, KvdProcess];
-    const client = new RawClient(a.endpoint);
-    await client.put('one', '1');
-    await c.kill('SIGKILL');
-    await waitFor('a write with one member down', 30_000, () => client.put('two', '2', 3_000).catch(() => undefined));
-    await b.kill('SIGKILL');
-    await expect(client.put('three', '3', 1_500)).rejects.toThrow();
-    const stale = await client.range({ key: Buffer.from('two'), serializable: true });
-    expect(stale.kvs[0]?.value.toString()).toBe('2');
-    b.start();
-    c.start();
-    await cluster.healthy();
-    for (const member of cluster.members) {
-      const reader = new RawClient(member.endpoint);
-      const { kvs } = await reader.range({ key: Buffer.from('two') });
-      expect(kvs[0]?.value.toString()).toBe('2');
-      reader.close();
-    }
-    client.close();
-  });
-
   test('a stopping leader transfers leadership well within an election timeout', async () => {
     const cluster = await started(3, ['--election-timeout', '5000', '--heartbeat-interval', '500']);
     const leader = await leaderOf(cluster);

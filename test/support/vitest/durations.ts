@@ -11,7 +11,7 @@ const file = join(root, 'test', 'durations.json');
 const recorded = JSON.parse(readFileSync(file, 'utf8')) as Readonly<Record<string, number>>;
 
 /** Faster files are not recorded. */
-const recordedSecondsMin = 5;
+const recordedSecondsMin = 1;
 /** Files that take this long start first, whatever their project. */
 const longSeconds = 30;
 

@@ -9,19 +9,22 @@ export type Project = 'unit' | 'unit-alone' | 'sim-unit' | 'core' | 'e2e' | 'cha
 /** `npm test` runs the quick suite, and `npm run test:full` the other one. */
 export type Suite = 'quick' | 'full';
 
-/** The end-to-end tests of the quick suite. They run on the default Node.js, the oldest in CI. */
+/** End-to-end tests that run on the default Node.js, the oldest in CI, as the smoke tests do. */
 export const coreTests: readonly string[] = [
-  'test/crash/crash-points.test.ts',
   'test/e2e/backup/backup-restore.test.ts',
   'test/e2e/client/client-watch.test.ts',
   'test/e2e/cluster/cluster.test.ts',
   'test/e2e/embedded/embedded.test.ts',
   'test/e2e/operations/daemon.test.ts',
-  'test/e2e/recipes/queue.test.ts',
   'test/e2e/security/tls.test.ts',
 ];
 
-export const simulatorSample = 'test/sim/sample.test.ts';
+/** The quick suite also checks the docs and the import rules, and runs the simulator once. */
+export const quickChecks: readonly string[] = [
+  'packages/sim/src/swarm/run-seed.test.ts',
+  'test/repository/architecture.test.ts',
+  'test/repository/docs.test.ts',
+];
 
 /** Path prefixes of the unit tests that use sockets, HTTP, TLS, files, processes or native modules. */
 export const nodeVersionTests: readonly string[] = [
@@ -38,8 +41,8 @@ export const nodeVersionTests: readonly string[] = [
   'packages/server/src/peers/',
 ];
 
-/** A unit test file that takes this long runs in the full suite. */
-const slowSeconds = 5;
+/** A file that takes this long clearly lacks a recorded duration, even if the host is busy. */
+const outgrownSeconds = 5;
 
 /** Returns the paths of all test files that have no vitest configuration of their own. */
 export function testFiles(): string[] {
@@ -48,13 +51,11 @@ export function testFiles(): string[] {
 }
 
 export function projectOf(path: string): Project {
-  if (coreTests.includes(path)) return 'core';
+  if (isSmokeTest(path) || coreTests.includes(path)) return 'core';
   if (/^test\/crash\/.*-chaos\./.test(path)) return 'chaos';
   // The membership comparison waits for elections, which time out at the low priority of its folder.
   if (/^test\/(?:e2e\/|crash\/|differential\/membership\.)/.test(path)) return 'e2e';
   if (path.startsWith('test/differential/')) return 'differential';
-  // The quick suite must not wait for a low-priority worker on a busy host.
-  if (path === simulatorSample) return 'sim-unit';
   if (path.startsWith('test/sim/')) return 'sim';
   if (path.startsWith('test/faults/')) return 'faults';
   // `quorate/testing` replaces globals and must work on the oldest supported Node.js.
@@ -63,13 +64,28 @@ export function projectOf(path: string): Project {
   return /^(?:packages|test\/adapters)\//.test(path) ? 'unit' : 'unit-alone';
 }
 
+/** The quick suite has the smoke tests, a few checks, and the unit test files that take under a second. */
 export function suiteOf(path: string): Suite {
-  const project = projectOf(path);
-  if (project === 'core' || path === simulatorSample) return 'quick';
-  if (!project.includes('unit')) return 'full';
-  // This one matches source text, so it would interrupt every refactoring.
-  if (path === 'test/bugs/catalog.test.ts') return 'full';
-  return recordedSeconds(path) < slowSeconds ? 'quick' : 'full';
+  return isSmokeTest(path) || quickChecks.includes(path) || isFastUnitTest(path) ? 'quick' : 'full';
+}
+
+/** Returns advice if files that count as fast unit tests took much longer in this run. */
+export function outgrownAdvice(measured: readonly (readonly [path: string, seconds: number])[]): string | undefined {
+  const slow = measured.filter(([path, seconds]) => isFastUnitTest(path) && seconds >= outgrownSeconds);
+  if (slow.length === 0) return undefined;
+  return (
+    'Some files were too slow for the quick suite. Unless the host was busy, move them to the full suite:\n' +
+    `  npx --no -- vitest run --reporter ./test/support/vitest/durations.ts ${slow.map(([path]) => path).join(' ')}`
+  );
+}
+
+function isSmokeTest(path: string): boolean {
+  return path.startsWith('test/smoke/');
+}
+
+/** Excludes the simulator's tests, which need their own workers that each load every package. */
+function isFastUnitTest(path: string): boolean {
+  return /^packages\/(?!sim\/)/.test(path) && recordedSeconds(path) === 0;
 }
 
 function testFilesUnder(directory: string): string[] {
