@@ -11,20 +11,27 @@ export default class SummaryReporter {
     process.once('exit', () => process.stdout.write(this.#text));
   }
 
+  /** Returns false if skipping this test fails the run. */
+  maySkip(_test) {
+    return true;
+  }
+
   onTestRunEnd(modules, unhandledErrors, reason) {
-    const count = { passed: 0, failed: unhandledErrors.length, skipped: 0 };
-    for (const module of modules) {
-      count.failed += brokenParts(module);
-      for (const test of module.children.allTests()) {
-        const { state } = test.result();
-        count[state === 'passed' || state === 'failed' ? state : 'skipped']++;
-      }
-    }
+    const tests = modules.flatMap((module) => [...module.children.allTests()]);
+    // A failed hook skips its tests, and already counts as a failure.
+    const isAllowed = (test) => this.maySkip(test) || isBroken(test.module);
+    const skipped = tests.filter((test) => isSkipped(test) && isAllowed(test));
+    const unexpected = tests.filter((test) => isSkipped(test) && !isAllowed(test));
+    if (unexpected.length > 0) process.exitCode = 1;
+    const failures = [...unhandledErrors.map(reasonOfFailure), ...modules.flatMap(failedIn)];
     // The run can fail or be interrupted without any failed test, for example if no tests match.
-    if (reason !== 'passed' && count.failed === 0) count.failed = 1;
-    const skipped = modules.flatMap((module) => skippedIn(module.children));
-    const failed = [...unhandledErrors.map(reasonOfFailure), ...modules.flatMap(failedIn)];
-    this.#text = `${listed('skipped', skipped)}${listed('failed', failed)}\n${count.passed} passed, ${count.failed} failed, ${count.skipped} skipped\n`;
+    const failed = Math.max(failures.length + unexpected.length, reason === 'passed' ? 0 : 1);
+    const passed = tests.filter((test) => test.result().state === 'passed').length;
+    this.#text = [
+      listed('skipped', byReason(skipped)),
+      listed('failed', [...failures, ...byReason(unexpected).map((line) => `unexpected skip: ${line}`)]),
+      `\n${passed} passed, ${failed} failed, ${skipped.length} skipped\n`,
+    ].join('');
   }
 }
 
@@ -47,19 +54,17 @@ function reasonOfFailure({ message }) {
   return String(message).trim().split('\n')[0].slice(0, 200);
 }
 
-/** Counts the file and its suites that have their own errors, such as a load or hook failure. */
-function brokenParts(module) {
-  const suites = [...module.children.allSuites()];
-  return [module, ...suites].filter((part) => part.errors().length > 0).length;
+/** Returns whether the file or one of its suites has its own errors, such as a load or hook failure. */
+function isBroken(module) {
+  return [module, ...module.children.allSuites()].some((part) => part.errors().length > 0);
 }
 
-/** Returns one line per skipped test, or a single line for a suite that was skipped entirely. */
-function skippedIn(children) {
-  return [...children].flatMap((child) => {
-    if (child.type === 'test') return isSkipped(child) ? [`${child.fullName}${reasonOf([child])}`] : [];
-    const tests = [...child.children.allTests()];
-    if (tests.length < 2 || !tests.every(isSkipped)) return skippedIn(child.children);
-    return [`${child.fullName}: ${tests.length} tests${reasonOf(tests)}`];
+/** Returns one line per reason for skipping, which names the first of its tests. */
+function byReason(tests) {
+  return [...new Set(tests.map(reasonOfSkip))].map((reason) => {
+    const [first, ...others] = tests.filter((test) => reasonOfSkip(test) === reason);
+    const more = others.length === 0 ? '' : `, and ${others.length} more`;
+    return `${reason}: ${first.module.relativeModuleId} > ${first.fullName}${more}`;
   });
 }
 
@@ -67,8 +72,8 @@ function isSkipped(test) {
   return !['passed', 'failed'].includes(test.result().state);
 }
 
-function reasonOf(tests) {
-  const reasons = tests.map((test) => test.result().note ?? (test.meta().needs && `needs ${test.meta().needs}`));
-  const known = [...new Set(reasons)].filter((reason) => reason !== undefined);
-  return known.length === 0 ? '' : ` (${known.join(', ')})`;
+function reasonOfSkip(test) {
+  const { needs } = test.meta();
+  if (needs !== undefined) return `needs ${needs}`;
+  return test.result().note ?? (isBroken(test.module) ? 'a hook failed' : 'no reason given');
 }

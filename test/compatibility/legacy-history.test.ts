@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { needs } from '@quorate/base/testing';
 import { type DurableOptions, open, type Quorate } from '@quorate/quorate';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { freePorts } from '../support/ports.ts';
@@ -81,7 +82,9 @@ test('compacts a new store by default, without a warning', async () => {
   expect(warnings).toEqual([]);
 });
 
-describe.skipIf(open010 === undefined || open045 === undefined)('with the git history', { timeout: 60_000 }, () => {
+const withHistory = needs('the git history', open010 !== undefined && open045 !== undefined);
+
+describe('with the git history', { ...withHistory, timeout: 60_000 }, () => {
   test.each([
     ['0.1.0', open010!],
     ['0.4.5', open045!],

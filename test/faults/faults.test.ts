@@ -26,8 +26,9 @@ function verdictOf(script: string): Promise<string> {
   });
 }
 
-async function run(script: string, { expect, skip }: TestContext): Promise<void> {
+async function run(script: string, { expect, skip, task }: TestContext): Promise<void> {
   const verdict = await verdictOf(script);
+  if (verdict.startsWith('skipped: needs root')) task.meta.isOptional = true;
   skip(verdict.startsWith('skipped: '), verdict.replace('skipped: ', ''));
   expect(verdict).toBe('right');
 }

@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { needs, optional } from '@quorate/base/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root } from '../support/root.ts';
 
@@ -12,10 +13,11 @@ let directory: string;
 const files: Readonly<Record<string, string>> = {
   'vitest.config.mjs': `export default { test: { reporters: ['default', ${JSON.stringify(reporter)}] } };`,
   'passes.test.mjs': `import { test } from 'vitest'; test('one', () => {}); test('two', () => {});`,
-  'tests.test.mjs': `
-    import { describe, test, expect } from 'vitest';
-    const needs = { skip: true, meta: { needs: 'etcd' } };
-    test('fails', () => { expect(1).toBe(2); });
+  'tests.test.mjs': `import { test, expect } from 'vitest'; test('fails', () => { expect(1).toBe(2); });`,
+  'skips.test.mjs': `
+    import { describe, test } from 'vitest';
+    const needs = ${JSON.stringify(needs('etcd', false))};
+    test('mounts', ${JSON.stringify(optional('root', false))}, () => {});
     test('is compared', needs, () => {});
     describe('a comparison', needs, () => { test('one', () => {}); describe('more', () => { test('two', () => {}); }); });
     test.skip('is skipped', () => {});
@@ -51,14 +53,14 @@ function run(...filters: string[]): { readonly status: number | null; readonly l
 test('counts tests, failed hooks, broken files and unhandled errors, and lists skips and failures with reasons', () => {
   const { status, lines } = run();
   expect(status).toBe(1);
-  expect(lines.at(-1)).toBe('4 passed, 5 failed, 6 skipped');
+  expect(lines.at(-1)).toBe('4 passed, 5 failed, 7 skipped');
   const skipped = lines.slice(lines.indexOf('skipped:') + 1, lines.indexOf('failed:') - 1);
   expect([...skipped].sort()).toEqual([
-    '  a comparison: 2 tests (needs etcd)',
-    '  broken before > never runs',
-    '  is compared (needs etcd)',
-    '  is skipped',
-    '  skips itself (no etcd here)',
+    '  a hook failed: hooks.test.mjs > broken before > never runs',
+    '  needs etcd: skips.test.mjs > is compared, and 2 more',
+    '  needs root: skips.test.mjs > mounts',
+    '  no etcd here: skips.test.mjs > skips itself',
+    '  no reason given: skips.test.mjs > is skipped',
   ]);
   const failed = lines.slice(lines.indexOf('failed:') + 1, -2);
   expect([...failed].sort()).toEqual([
@@ -76,6 +78,20 @@ test('omits the list of skipped tests when there are none', () => {
   expect(lines.at(-1)).toBe('2 passed, 0 failed, 0 skipped');
   expect(lines).not.toContain('skipped:');
   expect(lines).not.toContain('failed:');
+}, 60_000);
+
+test('in CI, a skipped test fails the run and names what it needs, unless it is optional', () => {
+  const { status, lines } = run('--reporter', join(root, 'scripts', 'ci-reporter.mjs'), 'passes', 'skips');
+  expect(status).toBe(1);
+  expect(lines.filter((line) => line !== '')).toEqual([
+    'skipped:',
+    '  needs root: skips.test.mjs > mounts',
+    'failed:',
+    '  unexpected skip: needs etcd: skips.test.mjs > is compared, and 2 more',
+    '  unexpected skip: no reason given: skips.test.mjs > is skipped',
+    '  unexpected skip: no etcd here: skips.test.mjs > skips itself',
+    '2 passed, 5 failed, 1 skipped',
+  ]);
 }, 60_000);
 
 test('a run without any tests fails', () => {

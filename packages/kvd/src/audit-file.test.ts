@@ -18,7 +18,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Logger, Problems, silentLogger, silentMeter } from '@quorate/base';
-import { ManualClock } from '@quorate/base/testing';
+import { ManualClock, optional } from '@quorate/base/testing';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { AuditFile } from './audit-file.ts';
 
@@ -109,7 +109,9 @@ test.each<[string, (path: string) => void]>([
   expect([textOf('audit.log'), lostLines]).toEqual(['after\n', 0]);
 });
 
-test.skipIf(!existsSync('/dev/full'))('reports a full disk from the first lost line until writes succeed', () => {
+const needsFullDevice = optional('/dev/full', existsSync('/dev/full'));
+
+test('reports a full disk from the first lost line until writes succeed', needsFullDevice, () => {
   symlinkSync('/dev/full', join(directory, 'audit.log'));
   const errors: unknown[] = [];
   const file = open({ sizeMax: 0, filesMax: 0 }, { ...silentLogger, error: (_, fields) => void errors.push(fields) });

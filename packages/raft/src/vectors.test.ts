@@ -6,6 +6,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { env } from 'node:process';
+import { needs } from '@quorate/base/testing';
 import { describe, expect, test } from 'vitest';
 import { confchangeScript } from './testing/confchange-script.ts';
 import { directivesOf, type ScriptHandler } from './testing/datadriven.ts';
@@ -59,5 +60,5 @@ if (existsSync(directory)) {
     });
   }
 } else {
-  test.skip('raft vectors: set QUORATE_RAFT_VECTORS to the sources of etcd-io/raft', () => {});
+  test('raft vectors', needs('the sources of etcd-io/raft in QUORATE_RAFT_VECTORS', false), () => {});
 }

@@ -5,6 +5,7 @@ import { connect as connectTcp, createServer, type Socket } from 'node:net';
 import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
+import { optional } from '@quorate/base/testing';
 import { PutRequest, PutResponse, services } from '@quorate/proto';
 import fc from 'fast-check';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -258,7 +259,7 @@ describe('Port', () => {
     await port.close(100);
   });
 
-  test.skipIf(!hasIpv6)('listens on both IPv4 and IPv6 for either wildcard address', async () => {
+  test('listens on both IPv4 and IPv6 for either wildcard address', optional('IPv6', hasIpv6), async () => {
     for (const host of ['0.0.0.0', '::']) {
       const port = await Port.listen({ host, port: 0, clock: realClock, logger: silentLogger });
       port.serve({ http: (request, response) => response.end(peerOf(request.socket).replace(/\d+$/, 'port')) });

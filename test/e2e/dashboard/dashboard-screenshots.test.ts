@@ -5,6 +5,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { env } from 'node:process';
+import { optional } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { DashboardPage, openBrowser } from '../../support/dashboard/dashboard-browser.ts';
 import { fillForDashboard } from '../../support/dashboard/dashboard-data.ts';
@@ -39,32 +40,31 @@ const sizes = [
   { width: 1920, height: 1080 },
 ];
 
-test.skipIf(directory === undefined)(
-  'captures every view without horizontal overflow',
-  async () => {
-    mkdirSync(directory!, { recursive: true });
-    const cluster = await KvdCluster.start(3);
-    const data = await fillForDashboard(cluster.endpoints);
-    const browser = await openBrowser();
-    const tooWide: string[] = [];
-    for (const colorScheme of ['light', 'dark'] as const) {
-      for (const viewport of sizes) {
-        const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`, {
-          colorScheme,
-          viewport,
-        });
-        for (const [name, address] of Object.entries(views)) {
-          await dashboard.go(address);
-          const file = `${name}-${viewport.width}-${colorScheme}.png`;
-          await dashboard.page.screenshot({ path: join(directory!, file), fullPage: true });
-          if ((await dashboard.horizontalOverflow()) > 0) tooWide.push(file);
-        }
-        await dashboard.close();
+test('captures every view without horizontal overflow', {
+  ...optional('QUORATE_SCREENSHOTS', directory !== undefined),
+  timeout: 600_000,
+}, async () => {
+  mkdirSync(directory!, { recursive: true });
+  const cluster = await KvdCluster.start(3);
+  const data = await fillForDashboard(cluster.endpoints);
+  const browser = await openBrowser();
+  const tooWide: string[] = [];
+  for (const colorScheme of ['light', 'dark'] as const) {
+    for (const viewport of sizes) {
+      const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`, {
+        colorScheme,
+        viewport,
+      });
+      for (const [name, address] of Object.entries(views)) {
+        await dashboard.go(address);
+        const file = `${name}-${viewport.width}-${colorScheme}.png`;
+        await dashboard.page.screenshot({ path: join(directory!, file), fullPage: true });
+        if ((await dashboard.horizontalOverflow()) > 0) tooWide.push(file);
       }
+      await dashboard.close();
     }
-    await Promise.all([browser.close(), data.close()]);
-    await cluster.close();
-    expect(tooWide).toEqual([]);
-  },
-  600_000,
-);
+  }
+  await Promise.all([browser.close(), data.close()]);
+  await cluster.close();
+  expect(tooWide).toEqual([]);
+});

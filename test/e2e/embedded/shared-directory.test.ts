@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { chmodSync, chownSync, lstatSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { needs } from '@quorate/base/testing';
+import { optional } from '@quorate/base/testing';
 import { open, type Quorate } from 'quorate';
 import { Queue } from 'quorate/queue';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -113,7 +113,7 @@ test('KVCTL_DATA_DIR selects the same store whether or not the application is ru
   expect(await read(shared)).toBe('other\n');
 });
 
-test('another user cannot connect to the socket', needs('root', process.getuid?.() === 0), async () => {
+test('another user cannot connect to the socket', optional('root', process.getuid?.() === 0), async () => {
   const dataDir = newDirectory();
   chmodSync(dataDir, 0o755);
   await using _db = await open({ dataDir, shared: true });
@@ -128,7 +128,7 @@ test('another user cannot connect to the socket', needs('root', process.getuid?.
 
 test(
   "root leaves all files to the directory's owner, even if it is killed",
-  needs('root', process.getuid?.() === 0),
+  optional('root', process.getuid?.() === 0),
   async () => {
     const dataDir = newDirectory();
     chownSync(dataDir, 65534, 65534);
@@ -149,7 +149,7 @@ test(
 
 test(
   'a process with a read-only mount waits for the next owner, and cannot be the first',
-  needs('unshare as root', spawnSync('unshare', ['--mount', 'true']).status === 0),
+  optional('unshare as root', spawnSync('unshare', ['--mount', 'true']).status === 0),
   async () => {
     const dataDir = newDirectory();
     const program = `

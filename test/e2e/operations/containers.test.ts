@@ -8,7 +8,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { needs } from '@quorate/base/testing';
+import { optional } from '@quorate/base/testing';
 import { acquireDataDir, nodeClock } from '@quorate/runtime';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { root } from '../../support/root.ts';
@@ -90,7 +90,7 @@ class Container {
 
 test(
   'twenty rolling updates and a crash on one volume lose no acknowledged write',
-  needs('unshare, ip and bash as root', canRun),
+  optional('unshare, ip and bash as root', canRun),
   async () => {
     const [a, b] = [new Container('a'), new Container('b')];
     try {
@@ -143,7 +143,7 @@ async function logTail(
 
 test(
   'as PID 1, kvd exits with the documented codes and logs the reason last',
-  needs('unshare, ip and bash as root', canRun),
+  optional('unshare, ip and bash as root', canRun),
   async () => {
     const segment = join(volume, 'corrupt', 'wal', `${'1'.padStart(16, '0')}-${'1'.padStart(16, '0')}.wal`);
     mkdirSync(dirname(segment), { recursive: true });

@@ -22,7 +22,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join, relative } from 'node:path';
 import { promisify } from 'node:util';
 import { runInNewContext } from 'node:vm';
-import { findProgram, needs } from '@quorate/base/testing';
+import { findProgram, needs, optional } from '@quorate/base/testing';
 import { build } from 'rolldown';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type ExampleStage, exampleChecks } from '../../support/deploy/example-checks.ts';
@@ -97,7 +97,7 @@ const getStarted = /^## Get started\n([\s\S]*?)^## /m.exec(readme)![1]!;
 
 /** Runs a command in a new network namespace, where all ports are free. */
 const ownNetwork = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh'] as const;
-const needsNetwork = needs(
+const needsNetwork = optional(
   'unshare and ip, as root',
   spawnSync(ownNetwork[0], [...ownNetwork.slice(1), 'sh']).status === 0,
 );

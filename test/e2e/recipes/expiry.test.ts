@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { nodeClock } from '@quorate/base/node';
+import { needs } from '@quorate/base/testing';
 import type { SessionData } from 'express-session';
 import Keyv from 'keyv';
 import type * as quorate from 'quorate';
@@ -161,7 +162,7 @@ for (const [version, commit] of Object.entries({ '0.11.0': 'ab931549', '0.12.0':
     return { db, oldDb };
   }
 
-  describe.skipIf(released === undefined)(`with a process of ${version} (needs the git history)`, () => {
+  describe(`with a process of ${version}`, needs('the git history', released !== undefined), () => {
     test('sessions are read unchanged in both directions, and old writes replace the deadline', async () => {
       const { db, oldDb } = await connect();
       const { SessionStore } = await released!.load<typeof express>('parts/express-session');

@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { findProgram } from '@quorate/base/testing';
+import { needs } from '@quorate/base/testing';
 import { afterEach, describe, expect, test } from 'vitest';
 import { commandPath } from '../../support/cli/command-path.ts';
 import { NetworkHosts, needsNetworkHosts } from '../../support/network/network-hosts.ts';
@@ -95,12 +95,11 @@ class Site {
   }
 }
 
-const missing = ['arping', 'curl'].some((program) => findProgram(program) === undefined);
-const setup = needsNetworkHosts();
+const setup = { ...needsNetworkHosts(), ...needs('arping'), ...needs('curl') };
 /** Allows for slow process startup under load. */
 const timeout = 600_000;
 
-describe.skipIf(missing || setup.skip === true)('standby examples', { ...setup, timeout }, () => {
+describe('standby examples', { ...setup, timeout }, () => {
   let site: Site;
   afterEach(() => site?.close());
 

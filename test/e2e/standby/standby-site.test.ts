@@ -3,8 +3,9 @@
  * No program may run twice, no address may be on two hosts for more than a second, and everything
  * must recover automatically. With watchdogs, that also holds after a host freezes.
  */
+
 import { SeededRandom } from '@quorate/base';
-import { findProgram, scaled, testSeed } from '@quorate/base/testing';
+import { needs, scaled, testSeed } from '@quorate/base/testing';
 import { describe, expect, test } from 'vitest';
 import { needsNetworkHosts } from '../../support/network/network-hosts.ts';
 import { installedEtcds } from '../../support/servers/etcd-process.ts';
@@ -82,10 +83,9 @@ const runs = servers.flatMap(([name, server]) => [
   ...(isLong ? [{ name, server, isWatched: false }] : []),
   { name: `${name} and watchdogs`, server, isWatched: true },
 ]);
-const missing = ['arping', 'flock', 'bridge'].some((name) => findProgram(name) === undefined);
-const setup = needsNetworkHosts();
+const setup = { ...needsNetworkHosts(), ...needs('arping'), ...needs('flock'), ...needs('bridge') };
 
-describe.skipIf(missing || setup.skip === true)('placement constraints under faults', setup, () => {
+describe('placement constraints under faults', setup, () => {
   test.each(runs)('with $name', { timeout: 300_000 + rounds * 60_000 }, async ({ server, isWatched }) => {
     const watching = { watchdogMs: isWatched ? watchdogMs : undefined };
     const site = new StandbySite({ hosts, groups, server, ...watching, doubleMaxMs, isRight });

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { needs } from '@quorate/base/testing';
+import { needs, optional } from '@quorate/base/testing';
 import { chownTree } from '@quorate/runtime';
 import { open, type Quorate } from 'quorate';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -59,53 +59,57 @@ test('Restore a backup keeps the path and the owner of a separate WAL directory'
 });
 
 for (const layout of ['a symbolic link', 'a mount point'] as const) {
-  describe(`on ${layout}`, layout === 'a symbolic link' ? needsCoreutils : needs('unshare as root', canMount), () => {
-    test.for([
-      ['Replay the WAL', 'touch data/db.damaged', 'rm data/db.damaged', 'latest', 'db.damaged'],
-      ['Restore the store', 'mv data/db . && head -c 100 db >data/db', 'cat db >data/db', 'latest', 'old/db'],
-      ['Restore a backup', 'mv backup.db b', 'mv b backup.db && mkdir data/new.restoring', 'backed up', 'old/db'],
-      ['Replace the member', 'mkdir data/old && touch data/old/db', 'rm -r data/old', undefined, 'old/db'],
-    ] as const)('%s succeeds at the second attempt, and a third changes nothing', async (row) => {
-      const [procedure, obstruct, correct, value, kept] = row;
-      const { real, run, files } = await prepare(layout);
-      const { script } = recoveryCommands(procedure, 'data');
-      const oldStore = fs.readFileSync(join(real, 'db'));
-      await run(obstruct);
-      const before = files();
-      expect(await run(script)).toMatchObject(failure);
-      expect(files()).toEqual(before);
+  describe(
+    `on ${layout}`,
+    layout === 'a symbolic link' ? needsCoreutils : optional('unshare as root', canMount),
+    () => {
+      test.for([
+        ['Replay the WAL', 'touch data/db.damaged', 'rm data/db.damaged', 'latest', 'db.damaged'],
+        ['Restore the store', 'mv data/db . && head -c 100 db >data/db', 'cat db >data/db', 'latest', 'old/db'],
+        ['Restore a backup', 'mv backup.db b', 'mv b backup.db && mkdir data/new.restoring', 'backed up', 'old/db'],
+        ['Replace the member', 'mkdir data/old && touch data/old/db', 'rm -r data/old', undefined, 'old/db'],
+      ] as const)('%s succeeds at the second attempt, and a third changes nothing', async (row) => {
+        const [procedure, obstruct, correct, value, kept] = row;
+        const { real, run, files } = await prepare(layout);
+        const { script } = recoveryCommands(procedure, 'data');
+        const oldStore = fs.readFileSync(join(real, 'db'));
+        await run(obstruct);
+        const before = files();
+        expect(await run(script)).toMatchObject(failure);
+        expect(files()).toEqual(before);
 
-      await run(correct);
-      expect(await run(script)).toMatchObject({ code: 0 });
-      const live = files().filter((name) => !name.startsWith('old'));
-      expect(live).toContain('lost+found');
-      expect(live.filter((name) => fs.statSync(join(real, name)).uid !== ownerId)).toEqual([]);
-      await withStore(real, async (db) => {
-        expect(await db.text.get('key')).toBe(value);
-        await db.text.put('key', 'repaired');
+        await run(correct);
+        expect(await run(script)).toMatchObject({ code: 0 });
+        const live = files().filter((name) => !name.startsWith('old'));
+        expect(live).toContain('lost+found');
+        expect(live.filter((name) => fs.statSync(join(real, name)).uid !== ownerId)).toEqual([]);
+        await withStore(real, async (db) => {
+          expect(await db.text.get('key')).toBe(value);
+          await db.text.put('key', 'repaired');
+        });
+
+        expect(await run(script)).toMatchObject(failure);
+        expect(await valueIn(real)).toBe('repaired');
+        expect(fs.readFileSync(join(real, kept)).equals(oldStore)).toBe(true);
       });
 
-      expect(await run(script)).toMatchObject(failure);
-      expect(await valueIn(real)).toBe('repaired');
-      expect(fs.readFileSync(join(real, kept)).equals(oldStore)).toBe(true);
-    });
-
-    test.for([
-      ['A member has diverged', 'troubleshooting.md'],
-      ['Set-aside data', 'fleet.md'],
-    ] as const)('%s starts kvd only on a complete, new copy', async ([heading, page]) => {
-      const { home, run } = await prepare(layout);
-      // This kvd prints its data directory.
-      const inspect = (path: string) => run(`kvd() { echo "$2"; }\n${recoveryCommands(heading, path, page).script}`);
-      expect(await inspect('mistyped')).toMatchObject({ ...failure, stdout: '' });
-      for (let attempt = 0; attempt < 2; attempt++) {
-        const { code, stdout } = await inspect('data');
-        expect(code).toBe(0);
-        await withStore(join(home, stdout.trim().split('\n').at(-1)!), async (db) => {
-          expect(await db.text.get('key')).toBe('latest');
-          await db.text.put('key', 'only in this copy');
-        });
-      }
-    });
-  });
+      test.for([
+        ['A member has diverged', 'troubleshooting.md'],
+        ['Set-aside data', 'fleet.md'],
+      ] as const)('%s starts kvd only on a complete, new copy', async ([heading, page]) => {
+        const { home, run } = await prepare(layout);
+        // This kvd prints its data directory.
+        const inspect = (path: string) => run(`kvd() { echo "$2"; }\n${recoveryCommands(heading, path, page).script}`);
+        expect(await inspect('mistyped')).toMatchObject({ ...failure, stdout: '' });
+        for (let attempt = 0; attempt < 2; attempt++) {
+          const { code, stdout } = await inspect('data');
+          expect(code).toBe(0);
+          await withStore(join(home, stdout.trim().split('\n').at(-1)!), async (db) => {
+            expect(await db.text.get('key')).toBe('latest');
+            await db.text.put('key', 'only in this copy');
+          });
+        }
+      });
+    },
+  );
 }

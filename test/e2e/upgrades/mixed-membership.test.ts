@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
+import { needs } from '@quorate/base/testing';
 import { open, type Quorate } from 'quorate';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../support/ports.ts';
@@ -10,8 +11,9 @@ import { releasedOpen } from '../../support/upgrades/released.ts';
 
 const openOld = await releasedOpen('bbf8609');
 
-test.skipIf(openOld === undefined).each(['old', 'new'])(
+test.each(['old', 'new'])(
   'no change is dropped while the leader is %s',
+  needs('the git history', openOld !== undefined),
   async (version) => {
     const directory = mkdtempSync(join(tmpdir(), 'quorate-mixed-'));
     const urls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { Deferred } from '@quorate/base';
+import { needs } from '@quorate/base/testing';
 import type * as quorate from 'quorate';
 import { Client, open } from 'quorate';
 import * as cache from 'quorate/cache';
@@ -33,7 +34,7 @@ for (const [version, commit] of releases) {
   const released = releasedBuild(commit);
   const hasResults = version !== '0.9.0';
 
-  describe.skipIf(released === undefined)(`with data and processes of ${version} (needs the git history)`, () => {
+  describe(`with data and processes of ${version}`, needs('the git history', released !== undefined), () => {
     let dataDir: string;
     let db: quorate.Quorate;
     let oldClient: Client;
@@ -204,7 +205,7 @@ describe.for(['kvd', 'etcd'] as const)('side by side on %s', (kind) => {
       return { name, oldDb, db, queues, oldSchedule };
     }
 
-    describe.skipIf(released === undefined).concurrent(`with processes of ${version} (needs the git history)`, () => {
+    describe.concurrent(`with processes of ${version}`, needs('the git history', released !== undefined), () => {
       test(
         "two old and two new workers process each job once, and recover each other's",
         needsServer,

@@ -4,15 +4,14 @@
  */
 import { type ChildProcess, execFileSync, type SpawnOptions, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { findProgram, type Needs, needs } from '@quorate/base/testing';
+import { type Needs, needs, optional } from '@quorate/base/testing';
 
 /** Returns test options that skip a test unless it can create network namespaces. */
 export function needsNetworkHosts(): Needs {
-  return needs('network namespaces (root and iproute2)', mayMakeNamespaces());
+  return { ...optional('network namespaces', mayMakeNamespaces()), ...needs('unshare'), ...needs('ip') };
 }
 
 function mayMakeNamespaces(): boolean {
-  if (findProgram('ip') === undefined || findProgram('unshare') === undefined) return false;
   try {
     execFileSync('unshare', ['--net', '--mount', 'ip', 'link', 'add', 'br0', 'type', 'bridge'], { stdio: 'ignore' });
     return process.getuid?.() === 0;

@@ -18,7 +18,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Random } from '@quorate/base';
-import { findProgram, type Needs, needs } from '@quorate/base/testing';
+import { type Needs, needs, optional } from '@quorate/base/testing';
 import { rootMode, serveFuseFile } from './fuse-file.ts';
 import { VolatileDisk } from './volatile-disk.ts';
 
@@ -39,9 +39,8 @@ mount -o loop "$1" "$2" && echo mounted && cat`;
 
 /** Returns test options that skip a test unless the host can mount such a disk. */
 export function needsMounts(fileSystem: FileSystem = 'ext4'): Needs {
-  const mkfs = `mkfs.${fileSystem}`;
-  const can = process.getuid?.() === 0 && hasDevices() && findProgram(mkfs) !== undefined;
-  return needs(`root, /dev/fuse, /dev/loop-control and ${mkfs}`, can);
+  const canMount = process.getuid?.() === 0 && hasDevices();
+  return { ...optional('root, /dev/fuse and /dev/loop-control', canMount), ...needs(`mkfs.${fileSystem}`) };
 }
 
 function hasDevices(): boolean {

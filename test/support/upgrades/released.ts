@@ -82,11 +82,12 @@ function buildCheckout(commit: string, directory: string): boolean {
     for (const name of ['lmdb', 'typescript'])
       symlinkSync(join(root, 'node_modules', name), join(checkout, 'node_modules', name), 'junction');
     // Only the bundles are needed, not the compiler's output, so it gets a single small project.
+    // Releases since 0.13.0 choose their own projects, and take `--product-only` instead.
     const config = JSON.parse(readFileSync(join(checkout, 'tsconfig.json'), 'utf8'));
     config.references = [{ path: 'packages/base' }];
     config.compilerOptions.noCheck = true;
     writeFileSync(join(checkout, 'tsconfig.json'), JSON.stringify(config));
-    execFileSync(process.execPath, [join(checkout, 'scripts', 'build.mjs')], { encoding: 'utf8' });
+    execFileSync(process.execPath, [join(checkout, 'scripts', 'build.mjs'), '--product-only'], { encoding: 'utf8' });
     publish(checkout, directory);
     return true;
   } finally {
@@ -121,14 +122,12 @@ async function make(commit: string, directory: string): Promise<boolean> {
 
 /**
  * Checks out a git tree into `directory` using a temporary index. Returns false if git or the tree
- * is missing, or throws if QUORATE_REQUIRE_RELEASES forbids skipping the tests that need it.
+ * is missing.
  */
 function checkOut(tree: string, directory: string): boolean {
   const env = { ...process.env, GIT_INDEX_FILE: `${directory}.index` };
   const git = (...args: string[]): boolean => spawnSync('git', args, { cwd: root, env }).status === 0;
-  if (git('read-tree', tree) && git('checkout-index', '--all', `--prefix=${directory}/`)) return true;
-  if (process.env['QUORATE_REQUIRE_RELEASES'] !== '1') return false;
-  throw new Error(`cannot check out the release ${tree}; in a shallow clone, run \`git fetch --unshallow\``);
+  return git('read-tree', tree) && git('checkout-index', '--all', `--prefix=${directory}/`);
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
  * Finds external programs that tests need. If one is missing, its tests are skipped and the run
- * summary names it.
+ * summary names it. In CI, that fails the run.
  */
 import { accessSync, constants } from 'node:fs';
 import { delimiter, join } from 'node:path';
@@ -11,6 +11,8 @@ declare module 'vitest' {
   interface TaskMeta {
     /** The missing prerequisite of a skipped test, for the summary reporter. */
     needs?: string;
+    /** Whether the test may skip in CI. */
+    isOptional?: true;
   }
 }
 
@@ -37,6 +39,14 @@ export function findPrograms(name: string): string[] {
  */
 export function needs(what: string, isThere: boolean = findProgram(what) !== undefined): Needs {
   return isThere ? {} : { skip: true, meta: { needs: what } };
+}
+
+/**
+ * Like {@link needs}, but the test may also skip in CI. Use it only for opt-in tests, and for
+ * capabilities of the host that `.ci/setup` cannot install.
+ */
+export function optional(what: string, isThere: boolean): Needs {
+  return isThere ? {} : { skip: true, meta: { needs: what, isOptional: true } };
 }
 
 function isExecutable(path: string): boolean {

@@ -3,7 +3,7 @@
  * namespace.
  */
 import { spawnSync } from 'node:child_process';
-import { findProgram, needs } from '@quorate/base/testing';
+import { findProgram, needs, optional } from '@quorate/base/testing';
 import { describe, expect, test } from 'vitest';
 import type { Argv } from '../guard/protocol.ts';
 import { addressStep, type Interfaces } from './address-step.ts';
@@ -31,7 +31,7 @@ function run(address: string, script: string): { readonly lines: string[]; reado
   return { lines: stdout.trimEnd().split('\n'), stderr };
 }
 
-describe('a virtual IP', { ...needs('network namespaces (root and iproute2)', isSupported), timeout: 60_000 }, () => {
+describe('a virtual IP', { ...optional('network namespaces', isSupported), ...needs('ip'), timeout: 60_000 }, () => {
   test.each([
     ['fd00::100/64', 'fd00::2', 'fd00::1'],
     ['fd00::100', 'fd00::101', 'fd00::1'],
