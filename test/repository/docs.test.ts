@@ -35,6 +35,7 @@ const documents: readonly Document[] = [
   'CONTRIBUTING.md',
   'SECURITY.md',
   'examples/README.md',
+  'test/README.md',
   ...readdirSync(join(root, 'docs'), { recursive: true }).map((name) => `docs/${name}`),
 ]
   // The API reference is generated from comments and has its own test.
