@@ -15,7 +15,18 @@ updates:
         update-types: [minor, patch]
         # Each library that reaches users gets its own pull request.
         exclude-patterns:
-          ['@grpc/grpc-js', bcryptjs, crc-32, croner, get-east-asian-width, jose, lmdb, preact, prom-client, ws, yaml]
+          - '@grpc/grpc-js'
+          - '@node-rs/crc32'
+          - bcryptjs
+          - crc-32
+          - croner
+          - get-east-asian-width
+          - jose
+          - lmdb
+          - preact
+          - prom-client
+          - ws
+          - yaml
     ignore:
       # These types must match the oldest supported Node.js.
       - dependency-name: '@types/node'

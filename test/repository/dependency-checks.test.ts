@@ -7,6 +7,7 @@ import { root } from '../support/root.ts';
 
 interface Manifest {
   readonly dependencies?: Record<string, string>;
+  readonly optionalDependencies?: Record<string, string>;
   readonly devDependencies?: Record<string, string>;
 }
 
@@ -14,10 +15,11 @@ const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 const { librariesInside } = await import(join(root, 'scripts', 'libraries.mjs'));
 const manifests: Record<string, Manifest> = JSON.parse(read('package-lock.json')).packages;
 const published = manifests['']!;
+const installed = Object.keys({ ...published.dependencies, ...published.optionalDependencies });
 /** The dashboard bundles preact. */
-const shipped: string[] = [...librariesInside, ...Object.keys(published.dependencies!), 'preact'];
+const shipped: string[] = [...librariesInside, ...installed, 'preact'];
 const versionIn = (manifest: Manifest, name: string): string | undefined =>
-  manifest.dependencies?.[name] ?? manifest.devDependencies?.[name];
+  manifest.dependencies?.[name] ?? manifest.optionalDependencies?.[name] ?? manifest.devDependencies?.[name];
 
 test.each(shipped)('the audited workspaces depend on the shipped version of %s', (name) => {
   const audited = Object.entries(manifests).filter(([path]) => /^packages\/[^/]+$/.test(path));
