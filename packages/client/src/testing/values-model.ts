@@ -76,6 +76,9 @@ export async function addPrefixReader({ auth }: Pick<Client, 'auth'>, reader: St
   }
   await auth.roleGrantPermission('reader', 'READ', readablePrefix, { prefix: true });
   await auth.enable();
+  // Random steps rarely combine this user with an empty range outside a namespace.
+  for (const bounds of [{ start: 'z' }, { end: '' }, { start: 'a2', end: 'a1' }])
+    deepStrictEqual(await reader.text.count(readablePrefix, bounds), 0);
   await rejects(reader.text.count(''), { code: 'permissionDenied' });
   await rejects(reader.text.getMany([readablePrefix, 'other']), { code: 'permissionDenied' });
   await rejects(reader.text.deletePrefix(readablePrefix), { code: 'permissionDenied' });
