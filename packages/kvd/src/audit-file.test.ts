@@ -18,7 +18,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Logger, Problems, silentLogger, silentMeter } from '@quorate/base';
-import { ManualClock, optional } from '@quorate/base/testing';
+import { ManualClock, needs, optional } from '@quorate/base/testing';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { AuditFile } from './audit-file.ts';
 
@@ -69,7 +69,7 @@ test('rotates to timestamped files and deletes only the oldest rotated ones', ()
   expect(names[0]).toMatch(/^audit-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}\.log$/);
 });
 
-test('never rotates a named pipe', () => {
+test('never rotates a named pipe', needs('mkfifo'), () => {
   const path = join(directory, 'audit.log');
   execFileSync('mkfifo', [path]);
   const reader = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
