@@ -12,6 +12,8 @@ const config: ViteUserConfig = {
     pool: 'forks',
     maxWorkers: 1,
     isolate: false,
+    execArgv: ['--max-semi-space-size=32'],
+    setupFiles: [join(import.meta.dirname, '..', 'support', 'vitest', 'byte-equality.ts')],
     server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
     testTimeout: 120_000,
     hookTimeout: 120_000,

@@ -82,12 +82,14 @@ function buildCheckout(commit: string, directory: string): boolean {
     for (const name of ['lmdb', 'typescript'])
       symlinkSync(join(root, 'node_modules', name), join(checkout, 'node_modules', name), 'junction');
     // Only the bundles are needed, not the compiler's output, so it gets a single small project.
-    // Releases since 0.13.0 choose their own projects, and take `--product-only` instead.
     const config = JSON.parse(readFileSync(join(checkout, 'tsconfig.json'), 'utf8'));
     config.references = [{ path: 'packages/base' }];
     config.compilerOptions.noCheck = true;
     writeFileSync(join(checkout, 'tsconfig.json'), JSON.stringify(config));
-    execFileSync(process.execPath, [join(checkout, 'scripts', 'build.mjs'), '--product-only'], { encoding: 'utf8' });
+    // Since 0.13.0, the build ignores those references. Before, this flag would compile every package.
+    const { version } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
+    const flags = version.localeCompare('0.13.0', 'en', { numeric: true }) >= 0 ? ['--product-only'] : [];
+    execFileSync(process.execPath, [join(checkout, 'scripts', 'build.mjs'), ...flags], { encoding: 'utf8' });
     publish(checkout, directory);
     return true;
   } finally {
