@@ -1,6 +1,6 @@
 /** Tests `map` inside `atomically`. */
 import fc from 'fast-check';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { type Atomic, type AtomicMapOptions, type AtomicValues, atomically } from './atomically.ts';
@@ -186,4 +186,6 @@ test('a function of an Atomic accepts both a transaction and a handwritten objec
   const fake: Atomic = { ...values, json: values, text: values, revision: async () => 0, delete() {} };
   const body = ({ json }: Atomic): Promise<unknown> => json.get('a');
   expect([await body(fake), await atomically(setup('a').client, body)]).toEqual([undefined, 0]);
+  const mock = vi.fn(atomically).mockImplementation((_space, run) => run(fake));
+  expect(await mock(setup('a').client, body)).toBeUndefined();
 });

@@ -136,6 +136,13 @@ export interface AtomicWithRanges extends Atomic {
  * });
  * ```
  */
+export function atomically<T>(
+  space: Space,
+  body: (atomic: AtomicWithRanges) => Promise<T>,
+  options?: AtomicOptions,
+): Promise<T>;
+/** The signature that mocking libraries use, so that a mock may pass an {@link Atomic} without ranges. */
+export function atomically<T>(space: Space, body: (atomic: Atomic) => Promise<T>, options?: AtomicOptions): Promise<T>;
 export async function atomically<T>(
   space: Space,
   body: (atomic: AtomicWithRanges) => Promise<T>,

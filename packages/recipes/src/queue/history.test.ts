@@ -1,5 +1,5 @@
 import { op } from '@quorate/client';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, expectTypeOf, test } from 'vitest';
 import { type ActiveJob, type CompletedJob, type HistoryListing, Queue, type QueueOptions } from '../queue.ts';
 import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
 
@@ -113,6 +113,10 @@ describe('a completed job', () => {
     const { kvs } = await db.kv.get('queue/tasks/completed/', { prefix: true });
     await db.kv.delete(kvs[0]!.key);
     expect(await collect(queue.history.list({ cursor: listing.cursor }))).toMatchObject([{ data: 1 }, { data: 0 }]);
+  });
+
+  test('can be listed by a mock that is a plain generator', () => {
+    expectTypeOf<AsyncGenerator<CompletedJob<number>, void, undefined>>().toExtend<HistoryListing<number>>();
   });
 
   test.each(['march', 20, {}])('is not listed from the invalid cursor %j', async (cursor) => {

@@ -40,7 +40,7 @@ export interface HistoryListing<Data> extends AsyncGenerator<CompletedJob<Data>,
    * The position after the last job that this iterator has yielded, or undefined if it has yielded
    * none. It is URL-safe, and stays valid in any process, even after that job was deleted.
    */
-  readonly cursor: string | undefined;
+  readonly cursor?: string | undefined;
 }
 
 const historyListNames: OptionTable<HistoryListOptions> = { ...listNames, cursor: true };
