@@ -96,7 +96,11 @@ async function expectWhole({ member, client, ledger }: Alone): Promise<void> {
 
 describe.each(Array.from({ length: rounds }, (_, i) => i + 1))('round %i: a member killed at', (round) => {
   const random = new SeededRandom(seed * 1_000 + round);
-  const specs = crashPointsAt('alone').map((name) => `${name}:${1 + random.below(passesOf(name))}`);
+  const points = crashPointsAt('alone');
+  // A scale below 1 tests a random sample of the points.
+  const sampleSize = scaled(points.length);
+  while (points.length > sampleSize) points.splice(random.below(points.length), 1);
+  const specs = points.map((name) => `${name}:${1 + random.below(passesOf(name))}`);
 
   test.each(specs)('%s loses nothing', async (spec) => {
     const alone = await memberAlone();

@@ -18,7 +18,7 @@ test.each(stages)('$file counts its faults', ({ file }) => {
 
 test('sums the faults of all tests', () => {
   expect(describeStage(stage, { testCount: 2, passed, failures: [] }, 'run').split('\n')).toEqual([
-    'PASS WAL (2 of 2 tests passed)',
+    'PASS WAL',
     '  injected: crashes (1,002), kills (3)',
     '  checked:  nothing is lost',
   ]);
@@ -36,7 +36,7 @@ test('prints the cause and the replay command of each failure', () => {
     { error: { message: 'a hook failed' } },
   ];
   expect(describeStage(stage, { testCount: 3, passed, failures }, 'SEED=5 run').split('\n')).toEqual([
-    'FAIL WAL (2 of 3 tests passed)',
+    'FAIL WAL',
     "  failed: a member's log (torn)",
     '    Counterexample: [7]',
     '    entry 3 is lost',

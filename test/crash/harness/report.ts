@@ -26,10 +26,9 @@ const errorLinesMax = 6;
 
 /** `command` repeats the whole run. */
 export function describeStage(stage: Stage, { testCount, passed, failures }: StageResult, command: string): string {
-  const heading = `${stage.title} (${passed.length} of ${testCount} tests passed)`;
   if (failures.length === 0) {
     const checked = passed.length === testCount ? stage.checks : `only ${passed.map(({ name }) => name).join('; ')}`;
-    return `PASS ${heading}\n  injected: ${describeFaults(passed)}\n  checked:  ${checked}`;
+    return `PASS ${stage.title}\n  injected: ${describeFaults(passed)}\n  checked:  ${checked}`;
   }
   const lines = failures
     .slice(0, failuresShownMax)
@@ -41,7 +40,7 @@ export function describeStage(stage: Stage, { testCount, passed, failures }: Sta
   if (failures.length > failuresShownMax) lines.push(`and ${failures.length - failuresShownMax} more`);
   if (!stage.isDeterministic)
     lines.push('The seed repeats the faults but not the timing, so a replay can take several attempts.');
-  return [`FAIL ${heading}`, ...lines].join('\n  ');
+  return [`FAIL ${stage.title}`, ...lines].join('\n  ');
 }
 
 function describeFaults(tests: StageResult['passed']): string {

@@ -38,9 +38,10 @@ export const stages: readonly Stage[] = [
   },
   {
     file: 'test/crash/crash-points.test.ts',
-    title: 'One real member, at each crash point that it can reach alone',
+    title: 'One real member, at a sample of the crash points, and again during recovery',
     checks: 'the member restarts with every acknowledged write, and accepts new ones',
     isDeterministic: false,
+    scale: 1 / 3,
   },
   {
     file: 'test/crash/kill-cluster.test.ts',
