@@ -6,7 +6,7 @@
 import { readConsistentIndex } from '@quorate/apply';
 import { ClosedError } from '@quorate/client';
 import type { ClusterOptions } from '@quorate/quorate/internal';
-import { dataFaultOf, type Member, StartError, storeName } from '@quorate/server';
+import { type Member, StartError, storeName } from '@quorate/server';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import type { Volume } from '../../cluster/volume.ts';
 import { AppHost, type Site } from '../topology/app-host.ts';
@@ -164,8 +164,9 @@ export class Replica extends AppHost {
 
   failed(error: unknown): boolean {
     this.exitError = String(error);
-    // A replica that cannot heal in time fails with the error that found the fork.
-    if (this.#hasBadData && dataFaultOf(error)?.kind === 'diverged') return true;
+    // A replica that cannot heal in time fails with the error that found the fork. Match its text,
+    // because an error from a thread arrives as a plain CorruptionError.
+    if (this.#hasBadData && String(error).includes('restored from an older copy')) return true;
     return error instanceof StartError ? this.#mayGiveUp : this.spec.volume.explains(error);
   }
 
