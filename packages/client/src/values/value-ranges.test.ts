@@ -38,6 +38,15 @@ test('a descending map reads all pages at one revision, and skips invalid values
   await expect(json.map('k/', { reverse: true, pageKeys: 1 })).rejects.toMatchObject({ key: 'k/4' });
 });
 
+test('map requests one page ahead, and ignores its failure after an invalid value', async () => {
+  const { cluster, client, json } = setUp();
+  cluster.put('k/1', '{');
+  const first = await client.kv.get('k/', { prefix: true, limit: 1 });
+  const get = vi.spyOn(client.kv, 'get').mockResolvedValueOnce(first).mockRejectedValue(new Error('unavailable'));
+  await expect(json.map('k/', { pageKeys: 1 })).rejects.toMatchObject({ key: 'k/1' });
+  expect(get).toHaveBeenCalledTimes(2);
+});
+
 test('keys and count request no values', async () => {
   const { client, json } = setUp();
   const get = vi.spyOn(client.kv, 'get');

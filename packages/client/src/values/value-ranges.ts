@@ -1,6 +1,6 @@
 /** Lists, counts and deletes the keys of a prefix. See docs/internals/typed-ranges.md. */
 import { inspect } from 'node:util';
-import type { KeyValue } from '@quorate/proto';
+import type { KeyValue, RangeResponse } from '@quorate/proto';
 import { type CallOptions, callNames, resolveCallOptions } from '../calls/call-options.ts';
 import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
 import { noOptions, type OptionTable, parseStrictOptions } from '../common/check-options.ts';
@@ -84,8 +84,12 @@ export async function readMap<Value>(
 ): Promise<Map<string, Value>> {
   const found = new Map<string, Value>();
   const cursor = new PageCursor(space, listing, listing.call);
-  while (cursor.hasMore) {
-    for (const kv of (await cursor.next()).kvs) {
+  for (let page: Promise<RangeResponse> | undefined = cursor.next(); page !== undefined; ) {
+    const { kvs } = await page;
+    // The member reads the next page while this one is decoded. If decoding throws, nothing awaits it.
+    page = cursor.hasMore ? cursor.next() : undefined;
+    page?.catch(() => {});
+    for (const kv of kvs) {
       const value = listedValue(codec, kv, listing);
       if (value !== skipped) found.set(kv.key.toString(), value);
     }
