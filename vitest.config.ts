@@ -94,8 +94,8 @@ const quietReporters = ['minimal', './test/support/vitest/progress-reporter.ts']
 export default defineConfig(({ mode }) => ({
   test: {
     pool: 'forks',
-    // Property tests and simulations allocate many short-lived objects. Many unit tests provoke warnings.
-    execArgv: ['--max-semi-space-size=32', ...(mode === 'quick' ? ['--disable-warning=QuorateWarning'] : [])],
+    // Property tests and simulations allocate many short-lived objects.
+    execArgv: ['--max-semi-space-size=32'],
     // Some unit tests wait for sockets and timers, so two cores need three workers to stay busy.
     maxWorkers: Math.max(3, availableParallelism() - 1),
     // Lets projects share transformed modules.
@@ -119,6 +119,8 @@ function projectsOf(mode: string): Settings[] {
   const files = testFiles();
   const selected = isSuite(mode) ? files.filter((path) => suiteOf(path) === mode) : files;
   const once = Object.entries(projects).map(([name, settings]) => ({
+    // Unit tests provoke warnings on purpose.
+    ...(mode === 'quick' && name === 'unit' ? { execArgv: ['--disable-warning=QuorateWarning'] } : {}),
     ...settings,
     name,
     include: selected.filter((path) => projectOf(path) === name),
