@@ -1,6 +1,6 @@
 /**
  * Sends random requests through express-session, once with its `MemoryStore` and once with two
- * replicas of `SessionStore`. docs/recipes.md lists the intended differences.
+ * replicas of `SessionStore`. Its doc comment lists the intended differences.
  */
 import { IncomingMessage, ServerResponse } from 'node:http';
 import { Socket } from 'node:net';

@@ -1,6 +1,6 @@
 /**
  * Sends random requests through @fastify/session, once with its `MemoryStore` and once with two
- * replicas of `SessionStore`. docs/recipes.md lists the intended differences.
+ * replicas of `SessionStore`. Its doc comment lists the intended differences.
  */
 import fastifyCookie from '@fastify/cookie';
 import fastifySession, { type FastifySessionOptions, type SessionStore as Store } from '@fastify/session';

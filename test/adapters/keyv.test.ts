@@ -1,6 +1,6 @@
 /**
  * Sends random calls through Keyv, once to its default store and once to two replicas of
- * `KeyvStore`. docs/recipes.md lists the intended differences.
+ * `KeyvStore`. Its doc comment lists the intended differences.
  */
 import { fuzz, fuzzing } from '@quorate/base/testing';
 import { KeyvStore } from '@quorate/recipes/keyv';

@@ -1,6 +1,6 @@
 /**
  * Sends random calls through unstorage, once to its memory driver and once to two replicas of
- * `quorateDriver`. docs/recipes.md lists the intended differences.
+ * `quorateDriver`. Its doc comment lists the intended differences.
  */
 import type { Timer } from '@quorate/base';
 import { fuzz, fuzzing } from '@quorate/base/testing';

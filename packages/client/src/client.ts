@@ -54,6 +54,9 @@ export class Client extends Services implements Caller {
   /**
    * Logs in now instead of on the first call, which verifies the password. Does nothing if the
    * client has no password.
+   *
+   * Rejects with `authFailed` for a wrong password. Credentials are ignored while authentication is
+   * disabled.
    */
   login(options?: Limits): Promise<void> {
     return this.#calls.login(options);

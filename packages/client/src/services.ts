@@ -91,7 +91,11 @@ export class Services extends KeyServices {
   readonly maintenance: Maintenance;
   /** Manages users, roles and permissions. */
   readonly auth: Auth;
-  /** Every unary method of every service: `client.rpc.lease.leaseGrant({ ttl: 10 })`. */
+  /**
+   * Every unary method of every service: `client.rpc.lease.leaseGrant({ ttl: 10 })`.
+   *
+   * Requests may also use etcd's field names `ID` and `TTL`. Unknown fields are rejected.
+   */
   readonly rpc: Stubs;
 
   /** @internal */

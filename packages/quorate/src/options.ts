@@ -19,7 +19,15 @@ import type { LogTarget } from './logger.ts';
 import { checkPorts, type PortOptions, portNames } from './ports.ts';
 import type { TestClock } from './test-clock.ts';
 
-/** Tuning options shared with kvd. The defaults match etcd's. */
+/**
+ * Tuning options shared with kvd. The defaults match etcd's.
+ *
+ * 0 selects the default of `quotaBackendBytes`, `memoryBudgetBytes`, `maxRequestBytes`,
+ * `backendBatchLimit` and `compactionBatchLimit`. For the other settings it means zero, even where
+ * kvd follows etcd and uses the default. A value that a member cannot run with selects the default
+ * and causes a warning. For `heartbeatMs`, and for an `electionMs` below twice `heartbeatMs`,
+ * `open` throws a TypeError instead.
+ */
 export type Tuning = Partial<
   Pick<
     MemberConfig,
@@ -84,6 +92,14 @@ interface CommonOptions extends PortOptions {
    * Runs the member in a [worker thread](../embedding.md#a-thread-for-the-member), so that a busy
    * event loop does not delay the cluster. It cannot be combined with `meter`, `clock` or
    * `addServices`. Default: false.
+   *
+   * `isLeader` and `leader` can be 100 ms old. If the thread stops responding for 5 s, they are
+   * false and 0n, and the process warns.
+   *
+   * `--max-old-space-size` applies to each thread. If the member's heap fills up, that is a fatal
+   * error.
+   *
+   * Preloads, such as OpenTelemetry's, do not run in the thread. Calls are still traced in yours.
    */
   readonly thread?: boolean | undefined;
   /**
@@ -121,6 +137,24 @@ export interface DurableOptions extends CommonOptions {
    * Lets several processes on this host open the directory, all with this option. One runs the
    * member and the others reach it through a socket; when it exits, another takes over. See
    * [Run on one host](../shared-directory.md). Default: false.
+   *
+   * `open` rejects a process with a different `name` or user id, or one that disagrees on whether
+   * there is a `cluster`. Other differences in known options cause a warning.
+   *
+   * Files that root creates belong to the directory's owner. A process with a read-only mount can
+   * attach, but never takes over.
+   *
+   * Without `thread`, the others wait while the owner's event loop is blocked, and it warns once if
+   * that lasts over a second.
+   *
+   * `memberId`, `leader`, `isLeader` and `clientPorts` describe the member, and can be 100 ms old.
+   * Port 0 gets a new number at each takeover.
+   *
+   * Changes to users, roles or members that are in flight when the owner is killed fail with an
+   * unknown outcome.
+   *
+   * After a fatal error, the owner's `onFatal` is called, and the others take over once it exits. A
+   * process that fails to take over gets `onFatal` too.
    */
   readonly shared?: boolean;
   readonly inMemory?: false;

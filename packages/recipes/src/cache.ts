@@ -88,6 +88,13 @@ const outagePollMs = 500;
  * Values are stored as JSON; use null for a missing record. Do not modify a value: all callers in a
  * process share the same object.
  *
+ * - If a key is deleted during its load, the value is returned but not cached, because it may be
+ *   stale.
+ * - Stored entries keep their TTL, so call `clear` if a shorter `ttl` must apply to them.
+ * - Changes no longer reach a process whose permission to read the cache was revoked.
+ * - Caches with different names are independent, unless a name contains the segment `/values` or
+ *   `/claims`, which causes a warning.
+ *
  * @example
  * ```ts
  * const users = new Cache<User>(db, 'users', { ttl: 60 });

@@ -17,6 +17,16 @@ export type { SessionStoreOptions };
  * up to 5% of its TTL later, even if the cluster was down. A request that does not change the
  * session writes only after those 5% have passed.
  *
+ * Differences from the in-memory store:
+ *
+ * - A session whose cookie has no `maxAge` expires after the store's `ttl`.
+ * - A destroyed session cannot be stored again for 24 hours. That includes one that a handler
+ *   expired with a negative `maxAge`. `clear()` deletes these tombstones too, so it does not stop
+ *   requests in flight.
+ * - `cookie.expires` can lag by 5% until the response starts.
+ * - A request that outlasts the date of its cookie does not end a session that other requests have
+ *   renewed. A read-only request does not undo a concurrent change of `maxAge`.
+ *
  * @example
  * ```ts
  * const options = { secret, resave: false, saveUninitialized: false };

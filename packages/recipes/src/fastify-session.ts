@@ -16,6 +16,18 @@ export type { SessionStoreOptions };
  * Stores the sessions of `@fastify/session` for all processes. A session expires with its cookie,
  * or up to 5% of its TTL later, even if the cluster was down.
  *
+ * Fastify itself enforces the exact date of the cookie, and writes on every request unless
+ * `rolling` is false.
+ *
+ * Differences from the in-memory store:
+ *
+ * - A session whose cookie has no `maxAge` expires after the store's `ttl`.
+ * - A destroyed session cannot be stored again for 24 hours. That includes one that a handler
+ *   expired with a negative `maxAge`.
+ * - Sessions are stored as JSON, so a `Date` comes back as a string, and requests do not share
+ *   objects.
+ * - An expired session is deleted, so the next one does not inherit its cookie options.
+ *
  * @example
  * ```ts
  * app.register(fastifySession, { store: new SessionStore(db), secret });

@@ -26,6 +26,15 @@ const prefix = 'keyv/';
 /**
  * Stores the values of a `Keyv` for all processes. With Keyv 5, use one store per namespace.
  *
+ * Differences from the in-memory store:
+ *
+ * - An expired entry is deleted without a read, so `delete` can return false for it.
+ * - Values must be serialized.
+ * - A namespace is a key prefix, so clearing or iterating `users` includes the namespace
+ *   `users:admins`.
+ * - With `useKeyPrefix: false`, avoid keys that start with another namespace and a colon. Writing
+ *   or deleting one deletes that namespace's entry, and a miss can return it.
+ *
  * @example
  * ```ts
  * const keyv = new Keyv(new KeyvStore(db));

@@ -26,6 +26,9 @@ const subscribeNames: OptionTable<SubscribeOptions> = {
  * is committed. Concurrent calls on one handle share writes and keep their order. An outage is
  * retried until the timeout, 15 s by default. A message whose call rejects is delivered at most once.
  *
+ * It rejects with `tooManyRequests` when 32 MiB of messages are waiting on the handle, and with
+ * `noSpace` when the store is full. Messages above 1.5 MiB have a separate limit of 128 MiB.
+ *
  * @example
  * ```ts
  * await publish(db, 'orders/created', { id: 7 });

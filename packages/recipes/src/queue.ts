@@ -357,6 +357,9 @@ export class Queue<Data = any> {
   /**
    * Deletes a waiting or active job. The signal of a running handler is aborted with
    * {@link JobCanceledError}, in any process. Returns false if the job is dead or does not exist.
+   *
+   * The handler keeps its slot until it returns, the job is not retried, and `result` rejects with
+   * `NoResultError`.
    */
   cancel(id: string, limits?: Limits): Promise<boolean>;
   /** Also accepts the arguments of a collection's callback: `ids.map(queue.cancel, queue)`. @hidden */

@@ -65,6 +65,9 @@ class LimitExceeded extends Error {
  * burst, and regains one every `duration / points` seconds. Each process batches concurrent calls
  * into one read and one write, and caches a rejection for up to a second.
  *
+ * After you shorten `duration` or correct a clock, a key waits at most one `duration` for its next
+ * point.
+ *
  * @example
  * ```ts
  * const logins = new RateLimiter(db, 'logins', { points: 5, duration: 60 });

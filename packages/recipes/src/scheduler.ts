@@ -47,11 +47,21 @@ export type { RunOutcome } from './scheduler/last-outcome.ts';
 export interface ScheduleOptions
   extends Pick<JobOptions, 'attempts' | 'backoffMs'>,
     Pick<WorkOptions<unknown>, 'ttl' | 'attemptTimeoutMs' | 'waitForTimedOutHandlers' | 'onProblem'> {
-  /** Cron expression: minute, hour, day, month and weekday, optionally preceded by seconds. */
+  /**
+   * Cron expression: minute, hour, day, month and weekday, optionally preceded by seconds.
+   *
+   * A step after a single value counts up to the field's maximum, so the minutes `5/15` mean
+   * `5-59/15`. For weekdays, write the range. If neither the day nor the weekday is a bare `*`, a
+   * date that matches either one counts.
+   */
   readonly cron: string;
   /** IANA time zone of the expression, such as `Europe/Berlin`. Default: `UTC`. */
   readonly timeZone?: string;
-  /** What happens to scheduled times that were missed. Default: `once`. */
+  /**
+   * What happens to scheduled times that were missed. Default: `once`.
+   *
+   * With `skip` and an `attemptTimeoutMs`, the times that pass during an attempt are not overdue.
+   */
   readonly missed?: Missed;
   /** Called after each failed attempt. Default: a process warning after a run's last attempt. */
   readonly onFailed?: (failure: RunFailure) => void;
@@ -230,6 +240,10 @@ export class Schedule {
    * Stops starting runs in this process and waits for the current one. If a limit is reached first,
    * the run's signal is aborted, another process retries the run, and the call rejects. Inside a
    * run, do not await it: write `void schedule.close()`.
+   *
+   * Closing `db` also stops its schedules, but does not wait for their runs. A run that hangs then
+   * keeps the process alive until its `attemptTimeoutMs`, unless you call this with `timeoutMs`
+   * first.
    */
   async close(limits: Limits = {}): Promise<void> {
     const own = parseOptions('close', limits, shutdownLimitNames);

@@ -38,7 +38,11 @@ const { MessageType } = library;
 export interface AdapterOptions {
   /** Separates applications that share a store. Default: `default`. */
   readonly name?: string | undefined;
-  /** Milliseconds between the heartbeats of a replica, in each Socket.IO namespace. Default: 5,000. */
+  /**
+   * Milliseconds between the heartbeats of a replica, in each Socket.IO namespace. Default: 5,000.
+   *
+   * Keep it below 30,000, or a new replica can assume that it is the only one.
+   */
   readonly heartbeatInterval?: number | undefined;
   /** Milliseconds without a message after which a replica counts as down. Default: 10,000. */
   readonly heartbeatTimeout?: number | undefined;
@@ -90,6 +94,31 @@ const optionNames: OptionTable<AdapterOptions> = {
 
 /**
  * Returns an adapter for the `adapter` option of a Socket.IO server. Close the server before `db`.
+ *
+ * A message between replicas can have up to 64 MiB, which covers a response to `fetchSockets` with
+ * 10,000 clients of 6 kB each. It must be committed within 15 s, and later messages of its
+ * namespace wait for it. A larger message reaches no other replica: the sender's `onProblem` is
+ * called, and a `fetchSockets` that awaits it rejects. A replica reassembles up to 512 MiB at a
+ * time in each namespace, and calls `onGap` for a message that does not fit.
+ *
+ * Differences from the Redis adapter:
+ *
+ * - `socketsJoin`, `socketsLeave` and `disconnectSockets` affect local clients during the call, as
+ *   with the default adapter.
+ * - A replica that reconnects receives the messages that it missed, or calls `onGap`.
+ * - A crashed replica is counted until `heartbeatTimeout`, so requests can time out until then.
+ * - A closed adapter receives no responses. If there are other replicas, `fetchSockets` and
+ *   acknowledgments then time out, as in a `disconnect` handler during shutdown.
+ * - After `heartbeatTimeout` without a message, which can be 5 s into an outage of the store, a
+ *   replica's requests cover only local clients until the next heartbeats.
+ * - The first `fetchSockets` or acknowledgments in a new namespace wait for the
+ *   [discovery](../internals/pubsub.md#discovery) of the other replicas, and omit those that have
+ *   not replied. A later reply, or one that precedes a slow subscription, can make a broadcast time
+ *   out. A `serverSideEmit` that waits is serialized and sent afterward.
+ * - Broadcasts are encoded as JSON with binary data, and there is no `parser` option. For a value
+ *   that cannot be encoded, such as a `BigInt`, `onProblem` is called. A broadcast also throws, but
+ *   `serverSideEmit` does not.
+ * - Listing the rooms of all replicas and a default timeout for requests are not supported.
  *
  * @example
  * ```ts

@@ -30,6 +30,19 @@ const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'numbe
  * Stores the items of an `unstorage` for all processes. Its `watch` reports changes from every
  * process. An item is not returned after its TTL, even if the cluster was down during that time.
  *
+ * An item with a TTL takes a second key, for its deadline. A user without permission for that key
+ * gets a warning, and its items expire like plain keys. Do not nest the bases of two drivers:
+ * `getKeys`, `clear` and `watch` on `app` include the items of `app/pages`.
+ *
+ * Differences from the in-memory driver:
+ *
+ * - Items expire after their `ttl`. A negative one is rejected.
+ * - Raw items must be bytes or text. `getItemRaw` returns a `Buffer`, and `getItem` decodes raw
+ *   items as text.
+ * - `watch` reports each change of the stored items, including expiry and `clear`, but not the
+ *   removal of a missing item. It reports an expiry when the key is deleted, which can be late.
+ * - `getKeys` returns sorted keys, and `dispose` keeps the items.
+ *
  * @example
  * ```ts
  * const storage = createStorage({ driver: quorateDriver(db) });

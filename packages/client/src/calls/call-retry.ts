@@ -21,6 +21,26 @@ import { kvCodeOf, RpcError } from '../common/errors.ts';
  * - `safe`: retries reads, writes that the cluster deduplicates, and writes that were never sent.
  * - `always`: retries every call, so a write may be applied more than once.
  * - `never`: makes a single attempt.
+ *
+ * Locks and elections always retry their own writes safely.
+ *
+ * [Deduplication](../guarantees.md#exactly-once-writes) adds one round trip to the first write to
+ * each endpoint. An attempt that was rejected or changed nothing is executed again. The audit log
+ * has a line for each attempt, with the same revision for a replay. These limits apply:
+ *
+ * - The default of 10 s for retries excludes time spent waiting on a connection that then breaks. A
+ *   write makes at most 100 attempts over the network, unless `timeoutMs` is `Infinity`.
+ * - Each member keeps 16 MiB of state, which counts toward the quota: 512 bytes per client and
+ *   endpoint, 160 bytes per concurrent write, and the results. The oldest is evicted first. A
+ *   client stops using a write session that has been idle for 2.5 minutes.
+ * - Beyond 16,384 concurrent writes per client and endpoint, further ones get no request ID.
+ * - A client that wrote before request IDs were enabled asks again with exponential backoff, from 1
+ *   s up to 1 minute, and writes without IDs until then.
+ * - A custom transport must set `carriesAnyPath`.
+ * - A backup has no results, so a retry that spans a restore fails.
+ * - Only the same user gets a stored result, and only while that user still has permission for the
+ *   request. A retry fails if authentication was enabled since its write session was opened.
+ * - Compaction, changes to users and members, and the Lock and Election RPCs use no request IDs.
  */
 export type RetryMode = 'safe' | 'always' | 'never';
 

@@ -10,6 +10,8 @@ export interface ClientOptions extends GrpcOptions, UserOptions {
   /**
    * One or more endpoints, as `host:port`, `http(s)://host:port` or `unix:///path`. The
    * {@link Client} constructor defaults to 127.0.0.1:2379.
+   *
+   * `:port` alone means localhost.
    */
   readonly endpoints: readonly string[];
   /**
@@ -20,6 +22,9 @@ export interface ClientOptions extends GrpcOptions, UserOptions {
   /**
    * Default timeout of calls in milliseconds. Without it, a call waits indefinitely for the
    * response, but fails if no endpoint is reachable for 10 seconds.
+   *
+   * `tryWithLock`, `tryLock`, `unlock`, `resign`, `keepAliveOnce` and `session.close` default to 15
+   * seconds.
    */
   readonly timeoutMs?: number;
   /** Maximum request size in bytes (etcdctl --max-request-bytes). Default: 2 MiB. */
@@ -33,6 +38,8 @@ export interface ClientOptions extends GrpcOptions, UserOptions {
   readonly random?: Random;
   /**
    * Replaces the built-in transport, for example with `grpcTransport()`, which uses @grpc/grpc-js.
+   *
+   * Pass TLS and keepalive settings to that transport, as in `grpcTransport({ tls })`.
    */
   readonly transport?: OpenChannel;
 }

@@ -62,7 +62,12 @@ export class ClosedError extends RpcError {
   }
 }
 
-/** A watch cannot continue because its next revision has been compacted. */
+/**
+ * A watch cannot continue because its next revision has been compacted.
+ *
+ * A quiet watch advances its next revision every 30 s, so it survives the compaction of older
+ * history.
+ */
 export class CompactedError extends KvError {
   /**
    * The oldest available revision. To recover, read the state again, and watch from the revision
@@ -109,7 +114,11 @@ export class WatchCanceledError extends Error {
   }
 }
 
-/** A lease has ended, or can no longer be assumed to be alive. */
+/**
+ * A lease has ended, or can no longer be assumed to be alive.
+ *
+ * If `kind` is `expired`, `cause` is the error of the renewal.
+ */
 export class LeaseLostError extends Error {
   readonly lease: bigint;
   /**

@@ -36,6 +36,10 @@ const { range, put, deleteRange, txn, compact } = kvService.methods;
  * Reads and writes keys. Keys and values are passed as UTF-8 strings or bytes, and returned as
  * bytes.
  *
+ * You can reuse a buffer as soon as the function that you passed it to returns. A returned buffer
+ * can share its memory with others, so copy it with `new Uint8Array(value)` before you transfer it
+ * to a worker thread.
+ *
  * @example
  * ```ts
  * await client.kv.put('user/1', 'Ann');

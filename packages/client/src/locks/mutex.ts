@@ -14,6 +14,10 @@ import type { Contender } from './session.ts';
  * A distributed lock that one session holds at a time. {@link withLock} is simpler to use. A holder
  * that is paused for longer than its TTL loses the lock without noticing, so guard critical writes
  * with a transaction that includes {@link isOwner}.
+ *
+ * A failed `lock` or `tryLock`, like an election's `campaign`, can take up to 10 more seconds to
+ * remove its key. If its delayed request reaches the cluster within the next 15 minutes and
+ * recreates the key, the session deletes it again.
  */
 export class Mutex {
   readonly #session: Contender;

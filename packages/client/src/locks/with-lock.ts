@@ -65,6 +65,16 @@ export type TryLockResult<Result> =
  * the lock was lost before `body` finished successfully. With `timeoutMs: 0`, it
  * acquires a free lock and rejects for a held one.
  *
+ * The calls of one client or namespace share a lease per `ttl`:
+ *
+ * - An idle lease is not renewed and does not keep the process alive.
+ * - A failed release is retried every second in the background, until the lease expires or the
+ *   client is closed.
+ * - Renewing a lease needs write permission on all of its keys. If a user loses the permission for
+ *   one lock, its other locks on that lease expire too. For a separate lease, use a `Mutex`.
+ * - Synchronous work also blocks a standalone embedded member, which then cannot expire the lease.
+ *   If `body` returns right after that work, without awaiting anything, the call resolves.
+ *
  * @example
  * ```ts
  * await withLock(client, 'reports/daily', async ({ signal }) => {

@@ -32,7 +32,11 @@ export interface LiveMapOptions<Value> {
    * `Infinity`, the application can start before the cluster does.
    */
   readonly timeoutMs?: number;
-  /** Called after each change, but not for the initial keys. */
+  /**
+   * Called after each change, but not for the initial keys.
+   *
+   * An error that it throws is an uncaught exception, and the map continues.
+   */
   readonly onChange?: (change: MapChange<Value>) => void;
   /**
    * Called with the error for an invalid value. The map keeps the key's last valid value. Default:

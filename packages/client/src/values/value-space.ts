@@ -9,7 +9,21 @@ import type { Watcher, WatchOptions } from '../watches/watch.ts';
 import { bytesCodec, jsonCodec, textCodec } from './value-codec.ts';
 import { Values } from './values.ts';
 
-/** The base class of clients, embedded members and namespaces. */
+/**
+ * The base class of clients, embedded members and namespaces.
+ *
+ * These rules hold for the options of every function, including `open`, locks and recipes:
+ *
+ * - Options are read once, during the call. Changing the object afterward has no effect.
+ * - A numeric string is converted to a number, and an empty one means the default. `ifRevision`,
+ *   the `ttl` of a value, the `timeoutMs` of `open` and the options of `simulate` reject strings.
+ * - A boolean in place of a number causes a warning. As the timeout or size limit of a call, it
+ *   means the default.
+ * - An extra argument, a misspelled option, or `ifRevision` where it is not supported is a
+ *   TypeError. Some functions accept other unknown options with one process warning.
+ * - With TypeScript's `exactOptionalPropertyTypes`, many options' types do not allow `undefined`,
+ *   so omit them instead.
+ */
 export abstract class ValueSpace implements Space {
   abstract readonly kv: Kv;
   abstract readonly lease: Lease;

@@ -27,6 +27,11 @@ export interface PutValueOptions extends CallOptions {
    *
    * As in etcd, the TTL does not count downtime, and restarts after a leader change or a restart of
    * a single-member cluster. If the exact time matters, as for a login code, use a `Cache`.
+   *
+   * For TTLs above five minutes, a leader change adds only seconds, and a restart adds the downtime
+   * plus at most five minutes. On embedded members, only the first leader change, restart or
+   * takeover of a shared directory restarts the countdown. Later ones continue it, provided that
+   * they are at least 3 seconds apart.
    */
   readonly ttl?: number;
 }

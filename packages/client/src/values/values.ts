@@ -258,6 +258,15 @@ export class Values<Base> {
    * effects. If it throws, the key is unchanged. Concurrent updates of a key are batched into one
    * write, so a process can count tens of thousands of events per second.
    *
+   * A handle's other updates of the key wait for an async `change`, even after `close`. It must not
+   * return a buffer that the updates of other keys reuse.
+   *
+   * To keep the process closest to the leader from winning every race, an update that loses twice
+   * in a row claims priority. Other processes then delay their updates of that key until it has
+   * succeeded, or for as long as eight of its attempts take, a limit that is always between 1 and
+   * 60 seconds. A claim needs no extra permission, and works on etcd. `put` and `atomically` ignore
+   * claims, so they can starve an update.
+   *
    * @example
    * ```ts
    * const visits = await client.json.update<number>('visits', (count = 0) => count + 1);
@@ -323,6 +332,8 @@ export class Values<Base> {
   /**
    * Atomically deletes the keys under `prefix`, or those in `[start, end)`, and returns their
    * number. Rejects an empty prefix, and a bound that is present but undefined.
+   *
+   * To prevent accidents, it also rejects a `start` before the prefix and an `end` beyond it.
    *
    * @example
    * ```ts

@@ -13,9 +13,18 @@ export interface QueueOptions {
   /**
    * Workers keep the jobs that they complete for this many milliseconds. Without this option and
    * `keepCompletedCount`, completed jobs are deleted.
+   *
+   * Jobs that reuse an id each get a record. A result that is not JSON, or does not fit into the
+   * request, is left out with a warning.
    */
   readonly keepCompletedMs?: number | undefined;
-  /** Workers keep the jobs that they complete, and delete the oldest beyond this number. */
+  /**
+   * Workers keep the jobs that they complete, and delete the oldest beyond this number.
+   *
+   * For completed and dead jobs alike, workers enforce a time limit within a minute, and a count
+   * usually within a few seconds. A limit of 0 keeps none. On etcd, enforcing a count reads all
+   * records about once per second, so prefer `keepCompletedMs` for more than a few thousand.
+   */
   readonly keepCompletedCount?: number | undefined;
 }
 
@@ -46,6 +55,8 @@ export interface Job<Data> {
    * Returns the operations that complete the job, so that its effect and its completion commit
    * atomically. `result` takes the place of the handler's return value. Guard them with `isOwner`:
    * `txn({ compare: [job.isOwner()], success: [op.put(…), ...job.finishOps()] })`.
+   *
+   * If completed jobs are kept, the operations include the record, with a copy of the data.
    */
   finishOps(result?: unknown): readonly RequestOp[];
   /** See {@link ActiveJob.snooze}. Workers always provide it; a hand-written job may omit it. */
@@ -58,6 +69,9 @@ export interface ActiveJob<Data> extends Job<Data> {
   /**
    * Runs the job again `delayMs` after the handler returns, instead of completing it. This does not
    * use up an attempt, and has no effect if the handler throws.
+   *
+   * Each attempt gets its own copy of `data`, so changes to it are discarded, with one warning.
+   * Store them with `updateData`.
    */
   snooze(delayMs: number): void;
   /**
@@ -103,12 +117,20 @@ export interface WorkOptions<Data> {
    * true, it does so until it returns, so that `concurrency` is never exceeded. Default: false.
    */
   readonly waitForTimedOutHandlers?: boolean | undefined;
-  /** Called after this worker has completed a job. */
+  /**
+   * Called after this worker has completed a job.
+   *
+   * It is not called for an attempt that has lost its job to another worker, `clear` or `cancel`.
+   * If a handler commits `finishOps()` and then throws, `onFailed` gets the error, and this call
+   * follows. A crash or a long outage can hide a completion from it.
+   */
   readonly onCompleted?: ((completion: JobCompletion<Data>) => void) | undefined;
   /**
    * Called after each failed attempt, including those of crashed workers whose jobs this worker
    * recovers. An attempt that has lost its claim is not reported again when its handler ends.
    * Default: a process warning for each dead job.
+   *
+   * The default also warns about the first TypeError or ReferenceError.
    */
   readonly onFailed?: ((failure: JobFailure<Data>) => void) | undefined;
   /**

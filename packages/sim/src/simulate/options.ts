@@ -33,6 +33,11 @@ export interface ProcessContext<Embedded extends boolean = false> {
  * or `leader` for the current leader. Faults that are still active end when `run` returns, except
  * that a process that you pause stays paused for the whole duration. A process that crashes or
  * pauses itself continues until it awaits a timer or a call.
+ *
+ * To stop a process immediately after it crashes itself, add `await new Promise(() => {})`.
+ *
+ * A fault for `leader` waits for an election to end. A fault is skipped with a warning if `run`
+ * returns first, or if it pauses or resets a process that is down.
  */
 export interface Faults {
   /** Kills a process or a member, and restarts it after `durationMs`. */
@@ -66,12 +71,25 @@ export interface RunContext<Embedded extends boolean = false> extends ProcessCon
    * Runs `main` in a new process, and again from the start after each crash. The process exits when
    * `main` returns, and the promise resolves with its result. An error that it throws fails the
    * simulation.
+   *
+   * The process does not inherit the `AsyncLocalStorage` context of `run`.
    */
   spawn<Result>(name: string, main: (context: ProcessContext<Embedded>) => Result | Promise<Result>): Promise<Result>;
   /**
    * Runs `methods` in a process that has no faults, to model an external system. Any process can
    * call them through the returned object. A call takes effect even if its caller crashes, and
    * rejects with the code `ECONNRESET` if the caller's connections are reset.
+   *
+   * Methods can be nested, as in `stripe.charges.create`. Requests and responses take 1 to 10 ms
+   * each, in any order, and data is not copied. Partitions do not affect services.
+   *
+   * A callback argument, also inside a plain object or array, runs in the process that passed it:
+   * it waits during a pause, and rejects with `ECONNRESET` after a crash. It has the async context
+   * of the latest call that passed it.
+   *
+   * Any other fake stops with its caller. If a seed fails only for that reason, and the processes
+   * share promises, `simulate` lets the stopped process continue without its calls, and warns. A
+   * pause cannot hold a process that awaits a promise of another process.
    */
   service<Methods extends object>(name: string, methods: Methods): Service<Methods>;
   /** Injects scripted faults. Set the option `faults` to `[]` to turn off the random ones. */
@@ -83,6 +101,24 @@ export interface SimulateOptions<Result = unknown, Embedded extends boolean = fa
   /**
    * Gives each spawned process an [embedded member](../simulation.md#embedded-members), which
    * crashes with it and can lose its unsynced writes. Default: false.
+   *
+   * A member that no process embeds runs on its own, and the `db` of `setup`, `run` and `check` is
+   * a client of the cluster. The member is killed and restarted when a process takes it over or
+   * exits, even with `faults: []`.
+   *
+   * Crashes and pauses of a member also hit its process, so `check` waits for the end of a scripted
+   * pause. Partitions do not affect a standalone member, and connection resets affect only the
+   * calls of services.
+   *
+   * Processes crash right after they send a request, and at the crash points inside the WAL, Raft,
+   * the apply loop and the store. They pause after a read and just before a write.
+   *
+   * After a random partition, a replica may catch up from a snapshot, so that its watchers miss
+   * events. After a scripted one, it catches up from the log, so use clients to script a
+   * `CompactedError`.
+   *
+   * To script a crash that can lose unsynced writes, pass the name of the process to
+   * `faults.crash`. With the name of a member, unsynced writes survive.
    */
   readonly embedded?: Embedded | undefined;
   /** Number of members, from 1 to 9. Default: 3, or 1 with `embedded`. */

@@ -23,7 +23,12 @@ export interface SimulationReport {
   readonly virtualMs: number;
 }
 
-/** A seed failed. The message has the end of the timeline, and `cause` is the original error. */
+/**
+ * A seed failed. The message has the end of the timeline, and `cause` is the original error.
+ *
+ * Timelines show faults, leader changes, writes, service calls and the lines passed to `log`. They
+ * show what happens to jobs instead of a queue's keys.
+ */
 export class SimulationError extends Error {
   /** Pass it as the option `seed` to replay the failure. */
   readonly seed: number;
@@ -54,6 +59,39 @@ let previous: Promise<unknown> = Promise.resolve();
  * clocks and random numbers are virtual, so a seed always produces the same run. Rejects with
  * {@link SimulationError} for the first seed that fails, after removing the faults that the failure
  * does not need.
+ *
+ * Seed 0 runs first, without random faults, to plan those of the others. There is a warning if no
+ * seed had a fault.
+ *
+ * These functions are virtual, and their callbacks keep their `AsyncLocalStorage` context:
+ *
+ * - the global timers, those of `node:timers` and `node:timers/promises`, and
+ *   `AbortSignal.timeout`;
+ * - `Date`, `Intl.DateTimeFormat`, `performance.now`, `performance.timeOrigin`, `process.hrtime`
+ *   and `process.uptime`;
+ * - `Math.random`, and the random UUIDs, bytes and integers of `crypto`.
+ *
+ * Each seed wraps `fetch` and the console, so that a spy from `setup` or `run` counts only that
+ * seed's calls. An earlier mock receives the calls of all seeds. Within a seed, refer to it by a
+ * variable: `expect(fetchMock)`, not `expect(fetch)`.
+ *
+ * When a process escapes virtual time, a new connection is closed before it sends anything, but
+ * work such as a file read is not canceled. If that work resumes the process, it stops at its next
+ * timer, `fetch` or new connection, so these functions stay wrapped. Code that shares a module, a
+ * connection pool or a promise with that process can then hang. A loop on a timer function that was
+ * saved earlier is not stopped, and can keep Node.js from exiting.
+ *
+ * Other limits:
+ *
+ * - A seed that waits for real work such as `zlib` fails at `timeLimitMs`. If the seed ends
+ *   earlier, the waiting process can continue in real time.
+ * - A livelock is 2,000,000 promises, ticks or clock reads without virtual time passing, followed
+ *   by another 30 s of CPU time or the use of half of the free heap. An endless loop that neither
+ *   awaits a new promise nor reads the clock cannot be stopped.
+ * - `Date` and `Promise` are proxies, so use `instanceof` instead of comparing `constructor`. If
+ *   seed 0 fails only because of the `Promise` proxy, the native one is used, with a warning.
+ * - Under Jest, an unhandled rejection fails the test instead of the seed, so the error has no seed
+ *   or timeline.
  *
  * @example
  * ```ts
