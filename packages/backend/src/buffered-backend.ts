@@ -71,6 +71,8 @@ export class BufferedBackend implements Backend {
   #engine: Engine;
   readonly #buffer = new WriteBuffer();
   readonly #views = new Set<OwnedView>();
+  /** The engines on which a view has been canceled. */
+  readonly #canceledOn = new WeakSet<Engine>();
   /** Rows that are pinned for other threads. */
   readonly #pins = new Set<Pin>();
   readonly #defragmenter: Defragmenter;
@@ -231,7 +233,7 @@ export class BufferedBackend implements Backend {
     this.#assertOpen();
     checkViewLimit(this.#views.size, user);
     const engine = this.#engine;
-    const view = new OwnedView(engine.openView(), engine, (closed) => {
+    const view = new OwnedView(engine.openView(), engine, this.#canceledOn.has(engine), (closed) => {
       this.#views.delete(closed);
       this.#closeUnread();
     });
@@ -307,6 +309,7 @@ export class BufferedBackend implements Backend {
     this.#running = false;
     this.#buffer.settle();
     this.#defragmenter.committed(changes);
+    for (const view of this.#views) view.writtenBytes += changes.putBytes;
     if (this.#views.size > 0) void this.#limitViews();
     commit.done.resolve();
     this.#startNext();
@@ -325,10 +328,13 @@ export class BufferedBackend implements Backend {
     // A file system that cannot report its free space must not fail backups.
     const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
     for (const view of views) {
-      const unused = view.engine === engine ? engine.sizeBytes() - engine.sizeInUseBytes() : 'replaced';
-      if (!this.#views.has(view) || !endangersDisk(unused, freeBytes)) continue;
+      if (!this.#views.has(view)) continue;
+      if (!endangersDisk(view.engine === engine ? view.heldBytes() : 'replaced', freeBytes)) continue;
       if (canGiveWay) this.#defragmenter.giveWay('a backup, snapshot or hash check needs the remaining disk space');
-      else view.cancel();
+      else {
+        this.#canceledOn.add(view.engine);
+        view.cancel();
+      }
     }
   }
 
@@ -447,15 +453,29 @@ class Pin implements PinnedRows {
 class OwnedView implements BackendView {
   readonly engine: Engine;
   readonly openedAtSizeBytes: number;
+  /** The bytes that commits have put since the view opened. */
+  writtenBytes = 0;
+  /** Whether an earlier view of the same file was canceled. */
+  readonly #isRetry: boolean;
   #isCanceled = false;
   readonly #onClose: (view: OwnedView) => void;
   #view: BackendView | undefined;
 
-  constructor(view: BackendView, engine: Engine, onClose: (view: OwnedView) => void) {
+  constructor(view: BackendView, engine: Engine, isRetry: boolean, onClose: (view: OwnedView) => void) {
     this.#view = view;
     this.engine = engine;
     this.openedAtSizeBytes = engine.sizeBytes();
+    this.#isRetry = isRetry;
     this.#onClose = onClose;
+  }
+
+  /** Returns how much of the file's unused space is charged to this view, rather than to a compaction. */
+  heldBytes(): number {
+    const sizeBytes = this.engine.sizeBytes();
+    const unusedBytes = sizeBytes - this.engine.sizeInUseBytes();
+    // Otherwise, each retry could halve the free space.
+    if (this.#isRetry) return unusedBytes;
+    return Math.min(unusedBytes, Math.max(this.writtenBytes, sizeBytes - this.openedAtSizeBytes));
   }
 
   range(bucket: Bucket, range: RowRange): Row[] {

@@ -238,8 +238,9 @@ describe('a background defragmentation', () => {
     const freeBytes = async (): Promise<number> => (hasCopy() ? 1.25 * copyReserveBytesMin : gibibyte);
     const backend = await quietFactory(directory, { freeBytes }).open('db');
     await fragment(backend);
-    backend.put(buckets.key, 'large', Buffer.alloc(1.25 * copyReserveBytesMin));
     const view = await backend.openView();
+    backend.put(buckets.key, 'large', Buffer.alloc(1.25 * copyReserveBytesMin));
+    await backend.commit().done;
     backend.put(buckets.key, 'large', Buffer.alloc(4_000_000));
     await backend.commit().done;
     const clock = new ManualClock();

@@ -51,6 +51,25 @@ test('keeps a view on a nearly full disk while the file does not grow', async ()
   expect(view.range(buckets.key, { from: '' })).toHaveLength(keys.length + 1);
 });
 
+test('does not charge a view for the pages that a compaction frees', async () => {
+  const backend = await backendOnDisk(() => 2 * mebibyte);
+  backend.put(buckets.key, 'hot', Buffer.alloc(4 * mebibyte));
+  await backend.commit().done;
+  const sizeBytes = backend.sizeBytes();
+  const view = await viewUnderWrites(backend, 3);
+  expect(backend.sizeBytes()).toBeGreaterThan(sizeBytes);
+  expect(view.range(buckets.key, { from: '' })).toHaveLength(1);
+});
+
+test('cancels a view as soon as the file grows, if writes have used up more free pages than the disk has left', async () => {
+  const backend = await backendOnDisk(() => 3 * mebibyte);
+  backend.put(buckets.key, 'hot', Buffer.alloc(4 * mebibyte));
+  await backend.commit().done;
+  await commitTinyWrites(backend, 3);
+  const view = await viewUnderWrites(backend, 20);
+  expect(() => view.range(buckets.key, { from: '' })).toThrow(ViewCanceledError);
+});
+
 test('keeps retries from filling the disk when commits copy far more than they write', async () => {
   const backend = await backendOnDisk((sizeBytes) => mebibyte - sizeBytes);
   for (let attempt = 0; attempt < 3; attempt++) {

@@ -42,12 +42,12 @@ export class ViewCanceledError extends Error {
 }
 
 /**
- * Returns whether a view under which the file has grown endangers the disk. `unusedBytes` are the
- * free pages of the file, which is the most that views can be holding. A view of a `replaced` file
+ * Returns whether a view under which the file has grown endangers the disk. `heldBytes` are the
+ * free pages of the file that the view keeps writes from reusing. A view of a `replaced` file
  * holds all of it, but may use the space down to where a manual copy would stop.
  */
-export function endangersDisk(unusedBytes: number | 'replaced', freeBytes: number): boolean {
-  return freeBytes < (unusedBytes === 'replaced' ? copyReserveBytesMin : Math.min(unusedBytes, burstBytesMax));
+export function endangersDisk(heldBytes: number | 'replaced', freeBytes: number): boolean {
+  return freeBytes < (heldBytes === 'replaced' ? copyReserveBytesMin : Math.min(heldBytes, burstBytesMax));
 }
 
 /** Throws TooManyViewsError if `open` views have reached the limit for `user`. */

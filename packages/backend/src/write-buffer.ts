@@ -24,6 +24,8 @@ export class ChangeSet {
   count = 0;
   /** Total size of the changed keys and their values. */
   bytes = 0;
+  /** Total size of the values that were put. Removals add nothing. */
+  putBytes = 0;
 
   /** Returns the segments of one bucket, oldest first. */
   of(bucket: Bucket): readonly SortedEntries<Change>[] {
@@ -67,6 +69,7 @@ export class ChangeSet {
     this.#maps[bucket.id] = undefined;
     this.count += puts.count;
     this.bytes += puts.bytes;
+    this.putBytes += puts.bytes;
   }
 
   setIn(bucketId: number, key: Key, change: Change): void {
@@ -78,7 +81,9 @@ export class ChangeSet {
     } else if (former !== null) {
       this.bytes -= former.length;
     }
-    if (change !== null) this.bytes += change.length;
+    if (change === null) return;
+    this.bytes += change.length;
+    this.putBytes += change.length;
   }
 
   #begin(bucketId: number): SortedMap<Change> {
