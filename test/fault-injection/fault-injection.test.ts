@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { pagePath, pageText, type Rows, rowsPath } from './page.ts';
+import { pagePath, type Rows, rowsPath, withResults } from './page.ts';
 import { batchesOf, planSteps } from './plan.ts';
 import { StepResult } from './results.ts';
 import { steps } from './steps.ts';
@@ -43,7 +43,7 @@ test.each(['planted', 'mutants'])('%s reports a score, and never that it passed'
 test('the page shows each result with its sample size and its commit', () => {
   const commit = '4321abcd (1.0.0), 2027-01-05';
   const run = `commit ${commit}; 4 cores (EPYC)`;
-  const page = pageText({
+  const page = withResults('<!-- results -->\n<!-- /results -->', {
     kills: { result: 'failed: `run`; 42 kills', argument: 'kills=40', run },
     raft: { result: 'passed', argument: 'raft=2000', run },
     planted: { result: 'found 3 of 9', argument: 'planted=60', run },
@@ -57,7 +57,8 @@ test('the page shows each result with its sample size and its commit', () => {
 
 test('the published page matches the results file; REWRITE=1 regenerates it', () => {
   const inRepository = (path: string): URL => new URL(`../../${path}`, import.meta.url);
-  const expected = pageText(JSON.parse(readFileSync(inRepository(rowsPath), 'utf8')) as Rows);
+  const page = readFileSync(inRepository(pagePath), 'utf8');
+  const expected = withResults(page, JSON.parse(readFileSync(inRepository(rowsPath), 'utf8')) as Rows);
   if (process.env['REWRITE'] === '1') writeFileSync(inRepository(pagePath), expected);
   expect(readFileSync(inRepository(pagePath), 'utf8')).toBe(expected);
 });

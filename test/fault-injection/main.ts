@@ -16,7 +16,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { positiveInteger, randomSeed } from '../support/arguments.ts';
 import { currentCommit, describeHardware } from '../support/provenance.ts';
-import { pagePath, pageText, type Row, type Rows, rowsPath } from './page.ts';
+import { pagePath, type Row, type Rows, rowsPath, withResults } from './page.ts';
 import { batchesOf, type PlannedStep, planSteps } from './plan.ts';
 import { StepResult } from './results.ts';
 import { type Batch, type Step, steps } from './steps.ts';
@@ -112,7 +112,7 @@ function savedRowPath({ id }: Step): string {
 function publish({ id }: Step, row: Row): void {
   const rows = { ...(JSON.parse(readFileSync(join(root, rowsPath), 'utf8')) as Rows), [id]: row };
   writeFileSync(join(root, rowsPath), `${JSON.stringify(rows, undefined, 2)}\n`);
-  writeFileSync(join(root, pagePath), pageText(rows));
+  writeFileSync(join(root, pagePath), withResults(readFileSync(join(root, pagePath), 'utf8'), rows));
 }
 
 function describeCheckout(): string {

@@ -30,7 +30,7 @@ test('alerts use only metrics that the reference or the monitoring page document
 });
 
 test('standby alerts use only metrics that the standby page documents', () => {
-  const page = readFileSync(join(root, 'docs', 'standby.md'), 'utf8');
+  const page = readFileSync(join(root, 'examples', 'standby', 'README.md'), 'utf8');
   const used = rules.flatMap(({ expr }) => expr.match(/\bstandby_\w+/g) ?? []);
   expect(used.length).toBeGreaterThan(0);
   expect(used.filter((name) => !page.includes(`| \`${name}\` |`))).toEqual([]);

@@ -35,6 +35,7 @@ const documents: readonly Document[] = [
   'CONTRIBUTING.md',
   'SECURITY.md',
   'examples/README.md',
+  'examples/standby/README.md',
   'test/README.md',
   ...readdirSync(join(root, 'docs'), { recursive: true }).map((name) => `docs/${name}`),
 ]

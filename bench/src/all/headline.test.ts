@@ -10,8 +10,8 @@ function queueRow(members: number, load: Load, rateRatio: number): QueueWorkersR
   return { members, roundTripMs: 1, load, results: { quorate, BullMQ } };
 }
 
-function getRow(keyCount: number, callers: number, perSecond: number): OneMemberRow {
-  return { operation: 'get', keyCount, callers, rates: { quorate: [perSecond], sqlite: [100] } };
+function oneMemberRow(operation: OneMemberRow['operation'], callers: number, perSecond: number): OneMemberRow {
+  return { operation, keyCount: 10_000, callers, rates: { quorate: [perSecond], sqlite: [100] } };
 }
 
 test('shows the best and the worst backlog of the queue', () => {
@@ -31,12 +31,11 @@ test('shows the best and the worst backlog of the queue', () => {
   ]);
 });
 
-test('separates cache hits from misses, and marks a load without results', () => {
-  const rows = [getRow(10_000, 100, 700), getRow(10_000, 1, 500), getRow(1_000_000, 1, 50)];
+test('selects the embedded puts of one caller, and marks a load without results', () => {
+  const rows = [oneMemberRow('put', 100, 700), oneMemberRow('get', 1, 500), oneMemberRow('put', 1, 50)];
   const lines = formatHeadline({ 'one-member': step({ rows }) }).split('\n');
-  expect(lines.filter((line) => line.includes('SQLite'))).toEqual([
-    '| embedded put, one caller | Not measured yet | SQLite | – |',
-    '| embedded get, one caller, cache hits | 500/s | SQLite: 100/s | 5.00× |',
-    '| embedded get, one caller, cache misses | 50/s | SQLite: 100/s | 0.50× |',
+  expect(lines.filter((line) => /Redis|SQLite/.test(line))).toEqual([
+    '| put, 100 callers | Not measured yet | Redis | – |',
+    '| embedded put, one caller | 50/s | SQLite: 100/s | 0.50× |',
   ]);
 });

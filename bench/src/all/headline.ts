@@ -2,7 +2,7 @@
 import type { Workload } from '../callers/report.ts';
 import { count, times } from '../common/format.ts';
 import { markdownTable, median } from '../common/report.ts';
-import { cachedKeyCount, type OneMemberRow, ratioToSqlite, uncachedKeyCount } from '../one-member/report.ts';
+import { cachedKeyCount, ratioToSqlite } from '../one-member/report.ts';
 import { describeWorkers } from '../queue-workers/report.ts';
 import type { Figures, StepName } from './figures.ts';
 
@@ -23,10 +23,7 @@ export function formatHeadline(figures: Figures): string {
     ['put, one caller', 'etcd', againstEtcd(figures, 'put-leader')],
     ['put, 1,000 callers', 'etcd', againstEtcd(figures, 'put-1000')],
     ['put, 100 callers', 'Redis', againstRedis(figures, 'put-100')],
-    ['get, 100 callers', 'Redis', againstRedis(figures, 'get-100')],
-    ['embedded put, one caller', 'SQLite', againstSqlite(figures, 'put', cachedKeyCount)],
-    ['embedded get, one caller, cache hits', 'SQLite', againstSqlite(figures, 'get', cachedKeyCount)],
-    ['embedded get, one caller, cache misses', 'SQLite', againstSqlite(figures, 'get', uncachedKeyCount)],
+    ['embedded put, one caller', 'SQLite', againstSqlite(figures)],
     againstBullMq(figures, 'best'),
     againstBullMq(figures, 'worst'),
   ];
@@ -48,9 +45,9 @@ function againstRedis(figures: Figures, workload: Workload): Rates | undefined {
   return client && redis && ratesOf(client.perSecond, redis.perSecond);
 }
 
-function againstSqlite(figures: Figures, operation: OneMemberRow['operation'], keyCount: number): Rates | undefined {
+function againstSqlite(figures: Figures): Rates | undefined {
   const row = figures['one-member']?.rows.find(
-    (each) => each.operation === operation && each.keyCount === keyCount && each.callers === 1,
+    (each) => each.operation === 'put' && each.keyCount === cachedKeyCount && each.callers === 1,
   );
   return row && ratesOf(median(row.rates.quorate!), median(row.rates.sqlite!), ratioToSqlite(row, 'quorate'));
 }

@@ -102,8 +102,8 @@ const needsNetwork = optional(
   spawnSync(ownNetwork[0], [...ownNetwork.slice(1), 'sh']).status === 0,
 );
 
-/** The shell commands in that section, and the program at the top of the README. */
-const [install, serve, talk] = blocks('sh') as [string, string, string];
+/** The shell commands and the program in that section. */
+const [install, , talk, serve] = blocks('sh') as [string, string, string, string];
 const readmeProgram = /^```js\n([\s\S]*?)^```$/m.exec(readme)![1]!;
 
 /** A program that exits on its own. */

@@ -1,4 +1,7 @@
-/** Runs the examples in docs/standby.md in order, with their addresses mapped to loopback ports. */
+/**
+ * Runs the examples in docs/standby.md and examples/standby/README.md, with their addresses mapped to
+ * loopback ports.
+ */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -13,7 +16,9 @@ import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
 import { calm, KvdCluster, waitFor } from '../../support/servers/kvd-process.ts';
 
-const page = readFileSync(join(root, 'docs', 'standby.md'), 'utf8');
+const page = ['docs/standby.md', 'examples/standby/README.md']
+  .map((file) => readFileSync(join(root, file), 'utf8'))
+  .join('\n');
 
 function sectionOf(heading: string): string {
   return page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
