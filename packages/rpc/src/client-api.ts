@@ -104,6 +104,8 @@ export interface RpcCallOptions {
    * afterward, because its encoding is cached by identity.
    */
   readonly metadata?: Readonly<Record<string, string>> | undefined;
+  /** With `sleepsWhenIdle`, lets the process exit while the call is in flight. */
+  readonly isBackground?: boolean | undefined;
 }
 
 /** An in-flight call. */

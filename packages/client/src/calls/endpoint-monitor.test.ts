@@ -1,7 +1,7 @@
 import { IdentifiedWrite, Status, services } from '@quorate/proto';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { rejection } from '../testing/fake-client.ts';
-import { FaultyCluster } from '../testing/faulty-cluster.ts';
+import { FaultyCluster, FaultyConnection } from '../testing/faulty-cluster.ts';
 
 const all = ['a:1', 'b:1', 'c:1'];
 const connected = (): Promise<FaultyCluster> => new FaultyCluster(all).connect();
@@ -35,6 +35,16 @@ describe.each([
     const { bytes } = requests.findLast(({ method }) => method === 'Put')!;
     expect(IdentifiedWrite.decode(bytes).requestId).toMatchObject({ sequence: 2, attempt: 1 });
   });
+});
+
+test('sends only probes as background calls, which let the process exit', async () => {
+  const { clock, client, faults } = await connected();
+  const open = vi.spyOn(FaultyConnection.prototype, 'open');
+  onTestFinished(() => open.mockRestore());
+  faults.set('a:1', 'leaderless');
+  await clock.settle(client.kv.get('k'));
+  const calls = open.mock.calls.map(([path, , options]) => [path.split('/').at(-1), options?.isBackground === true]);
+  expect(Object.fromEntries(calls)).toEqual({ Range: false, Check: true, MemberList: true });
 });
 
 describe('a member without a leader', () => {

@@ -170,7 +170,7 @@ export class EndpointMonitor {
     const probe = new AbortController();
     this.#probes.add(probe);
     try {
-      await slot.channel!.unary(path, request, { timeoutMs, signal: probe.signal, metadata });
+      await slot.channel!.unary(path, request, { timeoutMs, signal: probe.signal, metadata, isBackground: true });
       return undefined;
     } catch (failure) {
       return failure;

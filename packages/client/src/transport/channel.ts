@@ -15,6 +15,8 @@ export interface Attempt {
   readonly metadata: Readonly<Record<string, string>>;
   /** @internal Set if the endpoint pool may cancel the attempt. A signal for each call would be too slow. */
   readonly flight?: Interruptible | undefined;
+  /** @internal Set if no caller waits for the attempt, so that it need not keep the process alive. */
+  readonly isBackground?: boolean | undefined;
 }
 
 /** @internal Receives the transport's handle of a unary or server-streaming call. */

@@ -30,6 +30,8 @@ const noTrailers: Buffer = Buffer.alloc(0);
 export class ClientCall extends RequestStream implements RpcCall {
   /** Whether its request must reach the server after those of earlier such calls. */
   isOrdered = false;
+  /** Whether the process may exit while it is in flight. */
+  isBackground = false;
   private readonly host: ClientCallHost;
   private readonly listener: CallListener;
   /** The encoded request headers. */

@@ -72,6 +72,8 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
    */
   private readonly waiting = new Set<ClientCall>();
   private readonly uploads: UploadQueue;
+  /** Number of calls, open or queued, that keep the process alive. */
+  private foregroundCount = 0;
   private endTimer: Timer | undefined = undefined;
   private reading = false;
   private flushScheduled = false;
@@ -198,6 +200,8 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
 
   callEnded(call: ClientCall): void {
     const { id } = call;
+    if (!call.isBackground) this.foregroundCount--;
+    this.unrefIfIdle();
     if (this.uploads.size > 0) {
       this.uploads.delete(call);
       this.flushLater();
@@ -215,9 +219,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.streams.delete(id);
     // The call may have ended outside a read, after a resume. Flush to start the next one.
     if (this.waiting.size > 0) this.flushLater();
-    if (this.streams.count > 0) return;
-    this.unrefIfIdle();
-    if (this.closingReason !== undefined) this.closeSoon();
+    if (this.streams.count === 0 && this.closingReason !== undefined) this.closeSoon();
   }
 
   /** Handles GOAWAY. Throws ConnectionError if its last stream id increased. */
@@ -258,8 +260,10 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     return this.options.clock.after(this.options.connectTimeoutMs, () => this.fail('connection timed out'));
   }
 
-  private start(call: ClientCall, { timeoutMs }: RpcCallOptions, goesFirst = false): RpcCall {
-    const { clock } = this.options;
+  private start(call: ClientCall, { timeoutMs, isBackground = false }: RpcCallOptions, goesFirst = false): RpcCall {
+    const { clock, sleepsWhenIdle } = this.options;
+    call.isBackground = isBackground;
+    if (!isBackground && this.foregroundCount++ === 0 && sleepsWhenIdle === true) this.socket.ref();
     if (this.isClosed) {
       const status = unavailable(this.failure ?? this.closingReason ?? 'the connection is closed');
       call.localClosed = true;
@@ -323,10 +327,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.lastStreamId = this.lastStreamId === 0 ? 1 : this.lastStreamId + 2;
     call.begin(this.lastStreamId);
     this.streams.add(call);
-    if (this.streams.count === 1 && this.options.sleepsWhenIdle === true) {
-      this.socket.ref();
-      this.keepalive.wake();
-    }
+    if (this.streams.count === 1 && this.options.sleepsWhenIdle === true) this.keepalive.wake();
     if (this.lastStreamId >= streamIdLimit - 1) this.stopAccepting('the connection ran out of stream ids');
     this.flushLater();
   }
@@ -347,9 +348,9 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.flush();
   }
 
-  /** Unreferences the socket while there are no calls, so that the process can exit. */
+  /** Unreferences the socket while there are no foreground calls, so that the process can exit. */
   private unrefIfIdle(): void {
-    if (this.options.sleepsWhenIdle === true && this.streams.count === 0) this.socket.unref();
+    if (this.options.sleepsWhenIdle === true && this.foregroundCount === 0) this.socket.unref();
   }
 
   private ping(): void {

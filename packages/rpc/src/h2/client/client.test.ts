@@ -523,6 +523,20 @@ describe('connection lifecycle', () => {
     expect(pings()).toBe(1);
   });
 
+  test('with sleepsWhenIdle, only foreground calls keep the process alive', async () => {
+    const { server, call } = await calling({ sleepsWhenIdle: true });
+    const socketCount = (): number =>
+      process.getActiveResourcesInfo().filter((type) => type === 'TCPSocketWrap').length;
+    const busyCount = socketCount();
+    const background = server.connection.open('/a/c', new RecordingListener(), { isBackground: true });
+    call.cancel();
+    expect(socketCount()).toBe(busyCount - 1);
+    server.connection.open('/a/c', new RecordingListener());
+    expect(socketCount()).toBe(busyCount);
+    background.cancel();
+    expect(socketCount()).toBe(busyCount);
+  });
+
   test('sends a table size update after the server shrinks the header table', async () => {
     const { server } = await calling();
     server.send(settingsFrame([[Setting.headerTableSize, 0]]));
