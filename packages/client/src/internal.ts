@@ -13,6 +13,7 @@ export { hotRunMs } from './calls/starvation-guard.ts';
 export { stubsOf } from './calls/stubs.ts';
 export { checkTtl, checkValueTtl, warnOfMilliseconds, withTtlLeases } from './calls/ttl-leases.ts';
 export { valuesOnly, valuesOnlyHeader } from './calls/values-only.ts';
+export { WriteOrder } from './calls/write-order.ts';
 export { copyBytes, endOfPrefix, toBuffer } from './common/bytes.ts';
 export { failedCall } from './common/caller-stack.ts';
 export {

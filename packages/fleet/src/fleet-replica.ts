@@ -58,6 +58,7 @@ import { foreignReason, LeaderFinder, supersededReason, unlistedReason, unmanage
 import { failingChannel, MovableChannel } from './movable-channel.ts';
 import { Opening } from './opening.ts';
 import type { OpeningGateOptions } from './opening-gate.ts';
+import { OrderedChannel } from './ordered-channel.ts';
 import { peerMethodsOf } from './peer-methods.ts';
 import { targetsOf } from './peer-target.ts';
 import { quarantineTimeoutMs, unhealedError } from './quarantine.ts';
@@ -175,7 +176,7 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
   private constructor(options: FleetReplicaOptions) {
     const { clock, random, openChannel } = options;
     this.#options = options;
-    this.channel = new MovableChannel(clock);
+    this.channel = new OrderedChannel(clock);
     this.#local = new MovableChannel(clock);
     this.#remote = new VoterChannel(openChannel, random);
     this.#finder = new LeaderFinder(openChannel);

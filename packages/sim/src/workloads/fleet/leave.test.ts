@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { jitter } from '../../apps/message-faults.ts';
 import { contextOf } from '../testing/sabotage.ts';
 import { threadPercents } from '../topology/hosted-app.ts';
 import { Fleet } from './fleet.ts';
@@ -39,7 +40,7 @@ test('of two voters that leave together under a new leader, one exits and the ot
     await fleet.expectService('after both have left');
   }));
 
-// In about 25% of the seeds, a voter still waits for its timeout, which docs/fleet.md states as a limit.
+// In about 25% of the seeds, a voter still waits for its timeout, which is a known issue.
 test.each([1, 2])('a fleet with a spare shuts down quickly if the SIGTERMs are 400 ms apart (seed %i)', (seed) =>
   withFleet({ seed, replicas: 4 }, async (fleet) => {
     const { scheduler } = fleet.context;
@@ -83,3 +84,28 @@ test('a leave() that waits for a spare holds no memory that other calls wait for
 
   expect(hasLeft).toBe(false);
 });
+
+test.each([{ threadPercent: 0 }, { threadPercent: 100 }])(
+  'unawaited writes keep their order while their spare takes a seat: %o',
+  (setup) =>
+    withFleet(setup, async (fleet) => {
+      const leaving = fleet.replicas[0]!;
+      const spare = fleet.create({ processCount: 1, isScript: true });
+      await fleet.ready([spare]);
+      const { db, process: simProcess } = spare.apps[0]!.handle!;
+      const puts: Promise<number>[] = [];
+      const put = simProcess.guard(() => void puts.push(db.kv.put('key', '').then(({ header }) => header.revision)));
+      put();
+      await puts[0];
+      // A slow connection to the voter lets writes to the spare's own member overtake.
+      spare.apps[0]!.messageFaults = jitter;
+      const exit = fleet.stop(leaving, shutdown);
+      for (let putsAsVoter = 0; putsAsVoter < 50; putsAsVoter += Number(db.memberId !== 0n)) {
+        await fleet.context.scheduler.sleep(10);
+        put();
+      }
+      const revisions = await Promise.all(puts);
+      expect(revisions.filter((revision, i) => revision < revisions[i - 1]!)).toEqual([]);
+      await exit;
+    }),
+);
