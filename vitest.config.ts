@@ -101,11 +101,7 @@ export default defineConfig(({ mode }) => ({
     // Lets projects share transformed modules.
     experimental: { fsModuleCache: true },
     reporters: [...(isSuite(mode) ? quietReporters : ['default']), './scripts/summary-reporter.mjs'],
-    setupFiles: [
-      'test/support/vitest/byte-equality.ts',
-      'test/support/vitest/promise-equality.ts',
-      'test/support/vitest/debug-asserts.ts',
-    ],
+    setupFiles: ['test/support/vitest/equality.ts', 'test/support/vitest/debug-asserts.ts'],
     sequence: { sequencer: LongestFirst },
     projects: projectsOf(mode).map((test) => ({
       ...(test.globalSetup === undefined ? fromSource : {}),

@@ -26,7 +26,7 @@ export default defineConfig({
         include: [file],
         env: { QUORATE_SEED: String(seed), QUORATE_SCALE: String(scale * testScale), TMPDIR: quickDirectory() },
         setupFiles: [
-          'test/support/vitest/byte-equality.ts',
+          'test/support/vitest/equality.ts',
           'test/support/vitest/debug-asserts.ts',
           'test/crash/harness/setup.ts',
         ],

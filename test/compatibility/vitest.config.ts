@@ -13,7 +13,7 @@ const config: ViteUserConfig = {
     maxWorkers: 1,
     isolate: false,
     execArgv: ['--max-semi-space-size=32'],
-    setupFiles: [join(import.meta.dirname, '..', 'support', 'vitest', 'byte-equality.ts')],
+    setupFiles: [join(import.meta.dirname, '..', 'support', 'vitest', 'equality.ts')],
     server: { deps: { external: [/\/dist\/.*\.c?js$/] } },
     testTimeout: 120_000,
     hookTimeout: 120_000,

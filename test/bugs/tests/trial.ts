@@ -45,7 +45,7 @@ const vitest = await createVitest(
     // The builds of earlier releases have test files with the same names.
     exclude: ['**/dist/**', '**/node_modules/**'],
     setupFiles: [
-      'test/support/vitest/byte-equality.ts',
+      'test/support/vitest/equality.ts',
       'test/support/vitest/debug-asserts.ts',
       'test/bugs/tests/record-usage.ts',
     ],
