@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { closeSync, constants, existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ManualClock } from '@quorate/base/testing';
+import { ManualClock, needs } from '@quorate/base/testing';
 import { afterAll, expect, test } from 'vitest';
 import { realSystem } from './operating-system.ts';
 import type { LeaseLimits } from './protocol.ts';
@@ -13,7 +13,7 @@ afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 const endsAt = (endsAtMs: number): LeaseLimits => ({ stopAtMs: 0, killAtMs: 0, endsAtMs });
 
-test('pings only while a reset would still precede the lease expiry', async () => {
+test('pings only while a reset would still precede the lease expiry', needs('mkfifo'), async () => {
   const device = join(directory, 'pipe');
   execFileSync('mkfifo', [device]);
   const reader = openSync(device, constants.O_RDONLY | constants.O_NONBLOCK);

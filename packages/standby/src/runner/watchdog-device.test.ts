@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { needs } from '@quorate/base/testing';
 import { afterAll, expect, test } from 'vitest';
 import { watchdogObstacle, watchdogTimeout } from './watchdog-device.ts';
 
@@ -21,7 +22,7 @@ function fakeDevice(name: string): string {
   return path;
 }
 
-test('reads the timeout from sysfs, and falls back to the given one', () => {
+test('reads the timeout from sysfs, and falls back to the given one', needs('mkfifo'), () => {
   describe('watchdog0', { timeout: '5', nowayout: '0' });
   describe('watchdog1', { timeout: '60', nowayout: '1' });
   const [first, other, link] = [fakeDevice('watchdog'), fakeDevice('other'), join(directory, 'link')];
