@@ -1,6 +1,6 @@
 import { setTimeout } from 'node:timers/promises';
 import { Injectable, Logger, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
-import type { Quorate } from 'quorate';
+import { Quorate } from 'quorate';
 import { type Job, Queue } from 'quorate/queue';
 import { schedule } from 'quorate/scheduler';
 
