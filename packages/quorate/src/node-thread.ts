@@ -28,6 +28,8 @@ export function prepareWorker(findEntry: () => string = resolveEntry): StartThre
   } catch (cause) {
     throw Object.assign(new StartError(missingEntry), { cause });
   }
+  // Turbopack replaces the lookup with the number of a bundled module.
+  if (typeof entry !== 'string') throw new StartError(missingEntry);
   return ({ directory }, startup, listener) => {
     const worker = startWorkerThread<Batch, Batch>({
       name: 'quorate member',
