@@ -200,6 +200,15 @@ test('kvd does not serve a standalone store next to another one in --initial-clu
   expect(decideToContinue(own, flags, [other], kvdSettingNames).at).toBe('reject');
 });
 
+test.each([
+  ['keeps running next to a cluster that only reuses a listed address', [2n], 'start'],
+  ['stops next to a cluster that was bootstrapped with its address', [1n, 2n, 3n], 'reject'],
+])('a single kvd %s', (_name, ids, expected) => {
+  const other = running({ ...voter, clusterId: 99n, memberId: 2n, members: ids.map((id) => member(id)), leader: 2n });
+  const own = { ...soleVoter, clusterId: 98n, appliedIndex: 9, lastIndex: 9 };
+  expect(decideToContinue(own, settings([1n, 2n, 3n]), [other], kvdSettingNames).at).toBe(expected);
+});
+
 test('kvd starts a survivor whose flags still name the members that it has removed', () => {
   const survivor = { ...soleVoter, epoch: 5, removedIds: [2n, 3n] };
   const old = running({ ...voter, memberId: 2n, incarnation: 12n, leader: 3n, epoch: 1 });

@@ -145,7 +145,9 @@ export function decideToContinue(
   const rejection = checkRecoveries(own, settings, running);
   if (rejection !== undefined) return rejection;
   // This member would have refused to start if the other cluster had been reachable at the time.
-  const rival = running.find((member) => isRival(own, member) && canServe(member));
+  const rival = running.find(
+    (member) => isRival(own, member) && canServe(member) && !isUnrelated(own, settings, member),
+  );
   if (rival !== undefined && isUnexpectedlyAlone(own, settings))
     return reject(secondClusterText(describeMember(rival), settings, names));
   // Skip peers that are ahead only by entries that this member has in its log but has not applied.
@@ -242,6 +244,13 @@ function isVoter({ memberId, members }: FoundReplica): boolean {
 function isRival(own: Lineage, other: Lineage): boolean {
   const hasServedAsFleet = own.isRecoveryPending !== true && !isStandalone(own);
   return isForeign(own, other) && !(hasServedAsFleet && isRestoreOf(own, other));
+}
+
+/** Whether `other` merely reuses the address of a former peer, which kvd's flags may name forever, as etcd's may. */
+function isUnrelated(own: Lineage, settings: StartSettings, other: Lineage): boolean {
+  if (settings.embedded !== undefined || isFleet(settings) || isStandalone(own)) return false;
+  const urls = advertisedUrlsOf(settings);
+  return !other.members.some(({ peerUrls }) => peerUrls.some((url) => urls.includes(url)));
 }
 
 /** Looks for proof that the cluster has gone on without the history in this directory. */
