@@ -55,6 +55,8 @@ const plugins = [
 
 rmSync(output, { recursive: true, force: true });
 await writeModules();
+// A running process of 0.13.0 imports this chunk under its former name.
+writeFileSync(join(output, 'client2.js'), "export * from './rpc-client.js';\n");
 await writeCommonJs();
 writeLauncher('kvd');
 writeLauncher('kvctl');

@@ -1,4 +1,4 @@
-/** Tests a running process of an earlier release that starts a thread from the files of this one. */
+/** Tests a running process of an earlier release that loads the files of this one. */
 import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
@@ -31,4 +31,9 @@ test('a 0.12.0 handle with `shared` and `thread` takes over after its files were
 
   const { kvs } = await successor.kv.get('key/', { prefix: true });
   expect(kvs.map(({ value }) => String(value))).toEqual(values);
+});
+
+test('has the chunk that a 0.13.0 client loads for its first TLS connection through grpc-js', async () => {
+  const { clientTrust, perTrustPeriod } = await import(pathToFileURL(join(root, 'dist', 'client2.js')).href);
+  expect([typeof clientTrust, typeof perTrustPeriod]).toEqual(['function', 'function']);
 });
