@@ -31,6 +31,11 @@ export function copyBytes(bytes: Bytes): Bytes {
   return ArrayBuffer.isView(bytes) ? Buffer.from(toBuffer(bytes)) : bytes;
 }
 
+/** Like {@link toBuffer}, but always returns a new buffer. */
+export function copyToBuffer(bytes: Bytes, name?: string): Buffer {
+  return toBuffer(copyBytes(bytes), name);
+}
+
 /** Copies the fields of options or of a flat message that are bytes. */
 export function copyByteFields<Fields>(fields: Fields): Fields {
   let copy = fields;

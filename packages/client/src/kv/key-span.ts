@@ -1,6 +1,6 @@
 /** Turns a prefix and bounds into the range of keys that a request or a comparison covers. */
 import { inspect } from 'node:util';
-import { type Bytes, copyBytes, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
+import { type Bytes, copyToBuffer, endOfPrefix, zeroKey } from '../common/bytes.ts';
 import type { OptionTable } from '../common/check-options.ts';
 
 /** Selects the keys of a prefix that are in `[start, end)`. Both are full keys, including the prefix. */
@@ -29,22 +29,22 @@ export interface KeySpan {
 export const boundNames: OptionTable<KeyBounds> = { start: true, end: true };
 
 /**
- * Returns the keys of `prefix` that the options select, in buffers of its own. The span never leaves
+ * Returns the keys of `prefix` that the options select, in new buffers. The span never leaves
  * the prefix, so a permission for the prefix covers it. Throws TypeError for an invalid argument.
  */
 export function spanOf(prefix: Bytes, { start, end, after, reverse = false }: SpanOptions = {}): KeySpan {
-  const first = ownBuffer(prefix, 'key');
+  const first = copyToBuffer(prefix, 'key');
   const whole = { key: first.length === 0 ? zeroKey : first, rangeEnd: endOfPrefix(first) };
   let span: KeySpan | undefined = whole;
-  const last = after === undefined ? undefined : ownBuffer(after, 'after');
+  const last = after === undefined ? undefined : copyToBuffer(after, 'after');
   if (last !== undefined && last.length > 0) {
     // A caller that passes only the suffix of a key would get the first page forever.
     if (reverse ? !spanHas(whole, last) : last.compare(first) < 0)
       throw new TypeError(`after must be a full key that starts with ${inspect(String(first))}`);
     span = spanAfter(whole, last, reverse);
   }
-  if (start !== undefined) span = from(span, ownBuffer(start, 'start'));
-  if (end !== undefined) span = below(span, ownBuffer(end, 'end'));
+  if (start !== undefined) span = from(span, copyToBuffer(start, 'start'));
+  if (end !== undefined) span = below(span, copyToBuffer(end, 'end'));
   if (span !== undefined) return span;
   const inside = successorOf(whole.key);
   return { key: inside, rangeEnd: inside };
@@ -69,10 +69,6 @@ export function parseLimit(limit: number = 0): number {
   if (limit === 0 || limit === Number.POSITIVE_INFINITY) return Number.POSITIVE_INFINITY;
   if (Number.isInteger(limit) && limit > 0) return limit;
   throw new TypeError(`limit must be a non-negative integer, not ${inspect(limit)}`);
-}
-
-function ownBuffer(bytes: Bytes, name: string): Buffer {
-  return toBuffer(copyBytes(bytes), name);
 }
 
 function from(span: KeySpan | undefined, start: Buffer): KeySpan | undefined {

@@ -1,6 +1,6 @@
 /** Builders for the comparisons and operations of a transaction. */
 import { Compare, CompareCompareResult, CompareCompareTarget, RequestOp, TxnRequest } from '@quorate/proto';
-import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyBytes, copyToBuffer } from '../common/bytes.ts';
 import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import {
   type DeleteOptions,
@@ -75,7 +75,7 @@ export const compare: {
     make(key, operator, { target: CompareCompareTarget.CREATE, createRevision }),
   modRevision: (key, operator, modRevision) => make(key, operator, { target: CompareCompareTarget.MOD, modRevision }),
   value: (key, operator, value) =>
-    make(key, operator, { target: CompareCompareTarget.VALUE, value: toBuffer(copyBytes(value)) }),
+    make(key, operator, { target: CompareCompareTarget.VALUE, value: copyToBuffer(value) }),
   lease: (key, operator, lease) => make(key, operator, { target: CompareCompareTarget.LEASE, lease }),
 };
 
@@ -108,7 +108,7 @@ function make(key: Bytes, operator: CompareOperator, target: Partial<Compare>): 
   if (typeof result !== 'number')
     throw new TypeError(`a comparison must be one of =, !=, <, >, not ${JSON.stringify(operator)}`);
   const comparison = Compare.create(target);
-  comparison.key = toBuffer(copyBytes(key));
+  comparison.key = copyToBuffer(key);
   comparison.result = result;
   return comparison;
 }

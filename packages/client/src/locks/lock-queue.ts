@@ -8,7 +8,7 @@ import type { Compare, KeyValue, ResponseHeader, TxnResponse } from '@quorate/pr
 import type { ResponseWithHeader } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
 import { isUnavailable } from '../calls/call-retry.ts';
-import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isRejection } from '../common/error-kinds.ts';
 import type { GetOptions } from '../kv/ranges.ts';
@@ -99,7 +99,7 @@ export class Queue {
   async enqueue(value: Bytes, limits: CallOptions): Promise<Enqueued> {
     const { key } = this;
     this.#position = undefined;
-    this.#value = toBuffer(copyBytes(value));
+    this.#value = copyToBuffer(value);
     this.#strays?.use(key, this);
     this.#enqueuing++;
     let response: ResponseWithHeader<TxnResponse>;

@@ -1,7 +1,7 @@
 /** Replicates a range of keys to another destination, like clientv3/mirror. */
 import type { KeyValue } from '@quorate/proto';
 import { type CallOptions, parseCallOptions } from '../calls/call-options.ts';
-import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyToBuffer } from '../common/bytes.ts';
 import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import { eagerGenerator } from '../common/eager-generator.ts';
 import { spanOf } from '../kv/key-span.ts';
@@ -35,7 +35,7 @@ export class Mirror {
   constructor(space: Space, options: MirrorOptions = {}) {
     const { prefix = '', revision = 0, pageKeys = 1_000 } = parseOptions('Mirror', options, mirrorNames);
     this.#space = space;
-    this.#prefix = toBuffer(copyBytes(prefix));
+    this.#prefix = copyToBuffer(prefix);
     this.#revision = revision;
     this.#pageKeys = pageKeys;
   }

@@ -6,7 +6,7 @@ import type { Timer } from '@quorate/base';
 import { type KeyValue, KvError, RangeRequest, RequestOp, type TxnResponse } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { valuesOnly } from '../calls/values-only.ts';
-import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyToBuffer } from '../common/bytes.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
 import { BuiltTransaction } from '../kv/txn.ts';
 import { isCompacted } from '../space/range-follower.ts';
@@ -25,7 +25,7 @@ export function parseKeys(keys: Iterable<Bytes>): Buffer[] {
   // A single key is iterable too.
   if (typeof keys === 'string' || ArrayBuffer.isView(keys) || typeof keys?.[Symbol.iterator] !== 'function')
     throw new TypeError('getMany takes an array of keys');
-  return [...keys].map((key) => toBuffer(copyBytes(key)));
+  return [...keys].map((key) => copyToBuffer(key));
 }
 
 export class MultiKeyReader {

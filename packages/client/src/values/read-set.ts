@@ -111,14 +111,18 @@ export class ReadSet {
       const stored: KeyValue[] = [];
       let readAt = revision;
       const cursor = new PageCursor(this.#space, paging, this.#options.call);
-      // A concurrent read can hide a stored key, so the first page may not be enough.
-      while (cursor.hasMore && (stored.length < limit || this.#visibleCount(query, stored) < limit)) {
+      for (;;) {
         const { kvs, header } = await cursor.next();
         readAt ||= header.revision;
         this.#revision ||= readAt;
         stored.push(...kvs);
+        if (cursor.hasMore && stored.length < limit) continue;
+        // A concurrent read can hide a stored key, so the overlay is rebuilt, and the page may not be enough.
+        const overlay = this.#overlay(query);
+        const merged = new Map([...stored.map((kv) => [keyFromBytes(kv.key), kv] as const), ...overlay]);
+        const visibleCount = stored.filter(({ key }) => merged.get(keyFromBytes(key)) !== undefined).length;
+        if (!cursor.hasMore || visibleCount >= limit) return this.#recordRange(query, merged, readAt);
       }
-      return this.#recordRange(query, stored, readAt);
     });
   }
 
@@ -169,17 +173,9 @@ export class ReadSet {
     return new Map([...pairs].filter(([key]) => spanHas(span, keyToBytes(key))));
   }
 
-  /** Counts the stored keys that also exist for the transaction. */
-  #visibleCount(query: RangeQuery, stored: readonly KeyValue[]): number {
-    const overlay = this.#overlay(query);
-    const keys = stored.map(({ key }) => keyFromBytes(key));
-    return keys.filter((key) => !overlay.has(key) || overlay.get(key) !== undefined).length;
-  }
-
   /** Returns the result of a query, and records what it depends on. */
-  #recordRange(query: RangeQuery, stored: readonly KeyValue[], revision: number): Pair[] {
+  #recordRange(query: RangeQuery, merged: ReadonlyMap<Key, Pair | undefined>, revision: number): Pair[] {
     const { reverse, limit, writes } = query;
-    const merged = new Map([...stored.map((kv) => [keyFromBytes(kv.key), kv] as const), ...this.#overlay(query)]);
     const pairs = [...merged.values()]
       .filter((pair) => pair !== undefined)
       .sort((a, b) => (reverse ? b.key.compare(a.key) : a.key.compare(b.key)))
