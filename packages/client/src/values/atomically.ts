@@ -9,7 +9,7 @@ import { type CallOptions, callNames } from '../calls/call-options.ts';
 import type { RetryMode } from '../calls/call-retry.ts';
 import type { Turn } from '../calls/conflict-queues.ts';
 import { checkValueTtl, withTtlLeases } from '../calls/ttl-leases.ts';
-import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { type OptionTable, parseOptions, parseStrictOptions } from '../common/check-options.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
 import { type Limits, limitNames, within } from '../common/time-limits.ts';
@@ -122,6 +122,15 @@ export interface AtomicWithRanges extends Atomic {
 }
 
 /**
+ * The callback's argument, by the type parameter `Kind`, which callers omit. A call gets its default.
+ * A mock of {@link atomically} sees only its constraint, and so may pass an `Atomic` without ranges.
+ */
+type AtomicArguments = {
+  readonly real: AtomicWithRanges;
+  readonly [mock: string]: Atomic;
+};
+
+/**
  * Runs `body` as an optimistic transaction and resolves with its result. `body` runs again whenever
  * a key or a range that it read was modified concurrently, so it must have no side effects other
  * than through its argument. If it throws, nothing is written. After a conflict, a client runs its
@@ -136,16 +145,9 @@ export interface AtomicWithRanges extends Atomic {
  * });
  * ```
  */
-export function atomically<T>(
+export async function atomically<T, Kind extends string = 'real'>(
   space: Space,
-  body: (atomic: AtomicWithRanges) => Promise<T>,
-  options?: AtomicOptions,
-): Promise<T>;
-/** The signature that mocking libraries use, so that a mock may pass an {@link Atomic} without ranges. */
-export function atomically<T>(space: Space, body: (atomic: Atomic) => Promise<T>, options?: AtomicOptions): Promise<T>;
-export async function atomically<T>(
-  space: Space,
-  body: (atomic: AtomicWithRanges) => Promise<T>,
+  body: (atomic: AtomicArguments[Kind]) => Promise<T>,
   options: AtomicOptions = {},
 ): Promise<T> {
   const parsed = parseOptions('atomically', options, atomicNames);
@@ -334,7 +336,7 @@ class Attempt implements AtomicWithRanges {
   #valuesOf<Base>(codec: ValueCodec<Base>): AtomicValuesWithRanges<Base> {
     return {
       get: async <Value extends Base>(given: Bytes) => {
-        const key = toBuffer(copyBytes(given));
+        const key = copyToBuffer(given);
         const value = await this.get(key);
         return value === undefined ? undefined : (readValue(codec, { key, value }) as Value);
       },
