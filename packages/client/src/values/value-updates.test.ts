@@ -45,6 +45,45 @@ describe('Values.update', () => {
     expect([await client.json.get('ä/b/n'), await client.json.get('other/n'), cluster.revision]).toEqual([60, 20, 5]);
   });
 
+  test('lets a change await an update of its key through another namespace object', async () => {
+    const { cluster, client } = setUp();
+    const initialize = (): Promise<number> => client.namespace('a/').json.update<number>('n', () => 10);
+    const updated = client.json.update<number>('a/n', async (count) => (count ?? (await initialize())) + 1);
+    expect([await cluster.clock.settle(updated), cluster.state]).toEqual([11, { 'a/n': '11' }]);
+  });
+
+  test('blocks only the namespace object whose change hangs', async () => {
+    const { cluster, client } = setUp();
+    const increment = (): Promise<number> => client.namespace('a/').json.update('n', plusOne);
+    const before = [increment(), increment()];
+    void client.json.update('a/n', () => new Promise(() => {}));
+    void client.json.update('a/n', plusOne);
+    expect(await cluster.clock.settle(Promise.all([...before, increment()]))).toEqual([1, 2, 3]);
+  });
+
+  test('applies slow changes exactly once, and in the order of each namespace object', () => {
+    const delayMs = fc.constantFrom(0, 0, 600, 2_500);
+    const plans = fc.array(fc.record({ handle: fc.nat(2), pauseMs: delayMs, changeMs: delayMs }), { minLength: 1 });
+    return fc.assert(
+      fc.asyncProperty(plans, async (plan) => {
+        const { cluster, client } = setUp();
+        const { clock } = cluster;
+        const handles = [0, 1, 2].map(() => client.namespace('a/').json);
+        const updates: Promise<number[]>[] = [];
+        for (const [i, { handle, pauseMs, changeMs }] of plan.entries()) {
+          if (pauseMs > 0) await clock.settle(sleep(clock, pauseMs));
+          const append = (list: number[] = []): Promise<number[]> => sleep(clock, changeMs).then(() => [...list, i]);
+          updates.push(handles[handle]!.update('list', append));
+        }
+        const results = await clock.settle(Promise.all(updates));
+        const stored = (await client.json.get<number[]>('a/list'))!;
+        const byHandle = (a: number, b: number): number => plan[a]!.handle - plan[b]!.handle;
+        expect([...stored].sort(byHandle)).toEqual([...plan.keys()].sort(byHandle));
+        expect(results).toEqual(plan.map((_, i) => stored.slice(0, stored.indexOf(i) + 1)));
+      }),
+    );
+  });
+
   test('gives each caller its own codec, and its own name of the key in errors', async () => {
     const { client } = setUp();
     await client.text.put('a/n', 'text');

@@ -8,8 +8,9 @@ import { Deferred, isThenable, type Key, keyFromBytes, keyToBytes, TransientMap,
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { callerAccess } from '../calls/caller-access.ts';
+import { turnMsMax } from '../calls/conflict-queues.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
-import { type Bytes, copyBytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
 import { RpcError } from '../common/errors.ts';
 import { type Limits, within } from '../common/time-limits.ts';
@@ -31,6 +32,7 @@ export interface UpdateOptions extends Limits {
 
 /** An update whose caller is waiting for the result. */
 interface PendingUpdate<Base> {
+  readonly owner: ValueUpdates<Base>;
   /** The key within the caller's namespace, for its errors. */
   readonly key: Key;
   readonly change: Change<Base>;
@@ -65,8 +67,7 @@ interface Write {
 interface Batch<Base> {
   readonly key: Key;
   readonly ttl: number | undefined;
-  /** Updates of the key that are not in the batch yet. */
-  readonly queue: PendingUpdate<Base>[];
+  readonly queue: Queue<Base>;
   changes: PendingUpdate<Base>[];
 }
 
@@ -80,8 +81,16 @@ const refillBelow = 1_000;
 
 type Outcome<Base> = { readonly value: Base } | { readonly error: unknown };
 
-/** Queued updates by full key. An entry exists only while the key is being updated. */
-type Queues<Base> = TransientMap<Key, PendingUpdate<Base>[]>;
+/** The updates of a key that are not in a batch yet. */
+interface Queue<Base> {
+  readonly fullKey: Key;
+  readonly updates: PendingUpdate<Base>[];
+  /** Where new updates find this queue, if it accepts any. */
+  listedIn: Queues<Base> | undefined;
+}
+
+/** Queues by full key. An entry exists only while the key is being updated. */
+type Queues<Base> = TransientMap<Key, Queue<Base>>;
 
 /** A namespace's prefix, and the queues of its client. */
 interface QueueScope<Base> {
@@ -92,12 +101,17 @@ interface QueueScope<Base> {
 /** The queues of each client, by codec. Applications may create a namespace object for each request. */
 const queuesByRoot = new WeakMap<object, Map<object, unknown>>();
 
-/** Updates the values of a client or a namespace. The one that starts a key's queue sends all its writes. */
+/**
+ * Updates the values of a client or a namespace. The one that starts a key's queue sends all its writes.
+ * Invariant: one object's pending updates of a key are all in one queue or its batch, which keeps their order.
+ */
 export class ValueUpdates<Base> {
   readonly #space: Space;
   readonly #codec: ValueCodec<Base>;
   /** Set by the first update, because the space creates this object before it has its caller. */
   #scope: QueueScope<Base> | undefined;
+  /** The queues that other namespace objects have left, because of a slow change. */
+  #ownQueues: Queues<Base> | undefined;
   /** Calls that use the client's timeout are kept apart, so that other keys cannot extend it. */
   readonly #batchers: { readonly timed: Batchers; readonly untimed: Batchers } | undefined;
 
@@ -116,6 +130,7 @@ export class ValueUpdates<Base> {
   async update(key: Bytes, change: Change<Base>, { ttl, ...limits }: UpdateOptions): Promise<Base> {
     limits.signal?.throwIfAborted();
     const waiting: PendingUpdate<Base> = {
+      owner: this,
       key: keyFromBytes(toBuffer(key)),
       change,
       context: new AsyncResource('QuorateUpdate'),
@@ -141,20 +156,32 @@ export class ValueUpdates<Base> {
     const { queues, prefix } = this.#scope;
     // An empty key is invalid, and must not share the queue of the key that equals the prefix.
     const fullKey = waiting.key === '' ? '' : prefix + waiting.key;
-    const queue = queues.get(fullKey);
+    const queue = this.#ownQueues?.get(fullKey) ?? queues.get(fullKey);
     if (queue !== undefined) {
-      queue.push(waiting);
+      queue.updates.push(waiting);
       return;
     }
-    const begun = [waiting];
+    const begun = { fullKey, updates: [waiting], listedIn: queues };
     queues.set(fullKey, begun);
-    void this.#work(waiting.key, begun, () => queues.delete(fullKey));
+    void this.#work(waiting.key, begun);
   }
 
-  async #work(key: Key, queue: PendingUpdate<Base>[], onEmpty?: () => void): Promise<void> {
+  /** Moves the updates of other namespace objects to a new queue, since this object's change may be waiting for one. */
+  #stopSharing(batch: Batch<Base>): void {
+    const { queue, changes } = batch;
+    if (queue.listedIn !== this.#scope!.queues) return;
+    queue.listedIn.delete(queue.fullKey);
+    queue.listedIn = this.#ownQueues ??= new TransientMap();
+    queue.listedIn.set(queue.fullKey, queue);
+    batch.changes = changes.filter(({ owner }) => owner === this);
+    const others = changes.filter(({ owner }) => owner !== this);
+    for (const update of [...others, ...queue.updates.splice(0)]) update.owner.#add(update);
+  }
+
+  async #work(key: Key, queue: Queue<Base>): Promise<void> {
     let current: KeyState | undefined;
-    while (queue.length > 0) {
-      const [{ ttl, context }] = queue as [PendingUpdate<Base>];
+    while (queue.updates.length > 0) {
+      const [{ ttl, context }] = queue.updates as [PendingUpdate<Base>];
       const batch: Batch<Base> = { key, ttl, queue, changes: [] };
       try {
         // Requests are traced under a caller that waits for them, not the one that began the loop.
@@ -164,12 +191,12 @@ export class ValueUpdates<Base> {
         // One oversized value must not fail the other updates, so each is retried alone.
         const isolates = batch.changes.length > 1 && isUnwrittenForSize(error);
         for (const update of batch.changes) {
-          if (isolates) await this.#work(key, [update]);
+          if (isolates) await this.#work(key, { ...queue, updates: [update], listedIn: undefined });
           else update.done.reject(error);
         }
       }
     }
-    onEmpty?.();
+    queue.listedIn?.delete(queue.fullKey);
   }
 
   /**
@@ -189,7 +216,9 @@ export class ValueUpdates<Base> {
         batch.changes = batch.changes.filter(({ isAbandoned }) => !isAbandoned);
         const { changes, ttl } = batch;
         if (changes.length === 0) return undefined;
-        const { outcomes, value } = await this.#apply(changes, current.value);
+        const { outcomes, value } = await this.#apply(batch, current.value);
+        // The value may include updates that have moved to another queue.
+        if (batch.changes.length < changes.length) continue;
         if (value === undefined) {
           // All changes threw, possibly because of a value that is out of date.
           if (!current.isFresh) {
@@ -218,13 +247,15 @@ export class ValueUpdates<Base> {
    * threw.
    */
   async #apply(
-    changes: readonly PendingUpdate<Base>[],
+    batch: Batch<Base>,
     current: Buffer | undefined,
   ): Promise<{ readonly outcomes: readonly Outcome<Base>[]; readonly value: Buffer | undefined }> {
+    const { changes } = batch;
     let value = current;
     let isChanged = false;
     const outcomes: Outcome<Base>[] = [];
-    for (const { key, change, context, done, isAbandoned } of changes) {
+    for (const { owner, key, change, context, done, isAbandoned } of changes) {
+      if (batch.changes.length < changes.length) break;
       // The caller may have been rejected while an earlier change ran.
       if (isAbandoned) {
         outcomes.push({ error: undefined });
@@ -235,11 +266,10 @@ export class ValueUpdates<Base> {
         const own = value !== undefined && this.#codec === bytesCodec ? Buffer.from(value) : value;
         const decoded = own === undefined ? undefined : readValue(this.#codec, { key: keyToBytes(key), value: own });
         const returned = context.runInAsyncScope(change, undefined, decoded);
-        // A change that hangs must not block the key after its timeout.
-        const limited = isThenable(returned) ? Promise.race([done.promise, returned]) : returned;
+        const limited = isThenable(returned) ? owner.#awaitChange(batch, returned, done) : returned;
         // During an await, the change of another key could overwrite the returned bytes.
         const changed = ArrayBuffer.isView(returned) ? (returned as Base) : await limited;
-        value = toBuffer(copyBytes(this.#codec.encode(changed)), 'value');
+        value = copyToBuffer(this.#codec.encode(changed), 'value');
         isChanged = true;
         outcomes.push({ value: changed });
       } catch (error) {
@@ -247,6 +277,12 @@ export class ValueUpdates<Base> {
       }
     }
     return { outcomes, value: isChanged ? value : undefined };
+  }
+
+  /** Waits for an async change. One that hangs must not block the key after its timeout. */
+  #awaitChange(batch: Batch<Base>, returned: Base | Promise<Base>, done: Deferred<Base>): Promise<Base> {
+    const timer = this.#space.clock.after(turnMsMax, () => this.#stopSharing(batch));
+    return Promise.race([done.promise, returned]).finally(() => timer.cancel());
   }
 
   #batchersOf({ timeoutMs }: CallOptions): Batchers | undefined {
@@ -295,8 +331,8 @@ function isUnwrittenForSize(error: unknown): boolean {
 /** Adds the next queued updates that have the batch's TTL. Returns true if there were any. */
 function refill<Base>(batch: Batch<Base>): boolean {
   const { queue, changes, ttl } = batch;
-  const end = changes.length >= refillBelow ? 0 : queue.findIndex((waiting) => waiting.ttl !== ttl);
-  const added = queue.splice(0, end < 0 ? queue.length : end);
+  const end = changes.length >= refillBelow ? 0 : queue.updates.findIndex((waiting) => waiting.ttl !== ttl);
+  const added = queue.updates.splice(0, end < 0 ? queue.updates.length : end);
   batch.changes = changes.concat(added);
   return added.length > 0;
 }

@@ -258,8 +258,9 @@ export class Values<Base> {
    * effects. If it throws, the key is unchanged. Concurrent updates of a key are batched into one
    * write, so a process can count tens of thousands of events per second.
    *
-   * A handle's other updates of the key wait for an async `change`, even after `close`. It must not
-   * return a buffer that the updates of other keys reuse.
+   * A handle's other updates of the key wait for an async `change`, even after `close`. Those of
+   * other namespace objects wait for it for up to a second. It must not return a buffer that the
+   * updates of other keys reuse.
    *
    * To keep the process closest to the leader from winning every race, an update that loses twice
    * in a row claims priority. Other processes then delay their updates of that key until it has
