@@ -20,7 +20,7 @@ export class MovableChannel implements Channel {
   readonly #clock: Clock;
   /** Callbacks to run at the next move. */
   readonly #waiters = new Set<() => void>();
-  #target: Channel | undefined;
+  protected target: Channel | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -28,34 +28,34 @@ export class MovableChannel implements Channel {
 
   /** Sends later calls to `target`. Calls in flight stay where they are. */
   moveTo(target: Channel | undefined): void {
-    this.#target = target;
+    this.target = target;
     if (target !== undefined) for (const wake of [...this.#waiters]) wake();
   }
 
   get isConnected(): boolean {
-    return this.#target?.isConnected === true;
+    return this.target?.isConnected === true;
   }
 
   get inProcess(): Channel['inProcess'] {
-    return this.#target?.inProcess;
+    return this.target?.inProcess;
   }
 
   async connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     const untilMs = this.#clock.nowMs() + timeoutMs;
-    if (this.#target === undefined) await this.#moved(timeoutMs, signal);
-    await this.#target?.connect(Math.max(untilMs - this.#clock.nowMs(), 0), signal);
+    if (this.target === undefined) await this.#moved(timeoutMs, signal);
+    await this.target?.connect(Math.max(untilMs - this.#clock.nowMs(), 0), signal);
   }
 
   unary(path: string, request: Buffer, attempt: Attempt): Promise<Buffer> {
-    return (this.#target ?? nowhere).unary(path, request, attempt);
+    return (this.target ?? nowhere).unary(path, request, attempt);
   }
 
   serverStream(path: string, request: Buffer, attempt: Attempt): AsyncIterable<Buffer> {
-    return (this.#target ?? nowhere).serverStream(path, request, attempt);
+    return (this.target ?? nowhere).serverStream(path, request, attempt);
   }
 
   bidiStream(path: string, attempt: Attempt): BidiStream {
-    return (this.#target ?? nowhere).bidiStream(path, attempt);
+    return (this.target ?? nowhere).bidiStream(path, attempt);
   }
 
   close(): void {}

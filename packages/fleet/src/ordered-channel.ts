@@ -8,7 +8,6 @@ import { MovableChannel } from './movable-channel.ts';
 export class OrderedChannel extends MovableChannel {
   readonly #clock: Clock;
   readonly #order: WriteOrder;
-  #target: Channel | undefined;
 
   constructor(clock: Clock) {
     super(clock);
@@ -17,8 +16,7 @@ export class OrderedChannel extends MovableChannel {
   }
 
   override moveTo(target: Channel): void {
-    if (target !== this.#target) this.#order.drain();
-    this.#target = target;
+    if (target !== this.target) this.#order.drain();
     super.moveTo(target);
   }
 
