@@ -23,8 +23,6 @@ import type { Replica } from './replica.ts';
 
 /** Time after which the leader must know of a spare. */
 const knownSpareMs = 1_000;
-/** The absence that a restart counts as, because the leader can see one that falls between two polls. */
-const restartMs = 200;
 /** The messages that confirm a leader to a follower, or a follower to a leader. */
 const quorumMessages: ReadonlySet<number> = new Set([
   MessageType.MSG_APP_RESP,
@@ -69,7 +67,7 @@ export class FleetChecks {
     this.#context = context;
     this.#target = options.voters;
     this.#replicas = replicas;
-    this.#absences = new Absences(cluster, options.voterGraceMs);
+    this.#absences = new Absences(cluster, options.voterGraceMs, replicas);
     this.#replaced = cluster.sometimes.declare('fleet: an absent voter is replaced', 5);
     this.#handedOver = cluster.sometimes.declare('fleet: a voter hands over its seat', 10);
     const observe = ({ type }: Message): void => {
@@ -123,17 +121,9 @@ export class FleetChecks {
 
   /** Records the reasons for moving a seat that have held for the last `sinceMs`. */
   poll(sinceMs: number): void {
-    const { network } = this.#context.cluster;
-    const isPaused = ({ apps }: Replica): boolean => apps.some((app) => app.holdsLock && app.isPaused);
-    const running = this.#replicas.filter((replica) => replica.sim.running !== undefined && !isPaused(replica));
-    for (const { id, peerUrls } of this.members) {
-      const own = running.find(({ sim }) => sim.id === id && peerUrls.includes(sim.url))?.sim;
-      const isStalled = this.#absences.isStalled(id, own?.running?.leadership.isLeader ? 0 : this.#latest.index);
-      const isDown = isStalled || own === undefined;
-      const observers = running.filter(({ sim }) => isDown || network.isPartitioned(sim.url, own.url));
-      if (isDown || observers.length > 0) this.#absences.add(id, sinceMs, observers);
-      if (this.#volumeOf(id)?.defect !== undefined) this.#absences.replaceable.add(id);
-    }
+    const { members } = this;
+    this.#absences.poll(members, this.#latest.index, sinceMs);
+    for (const { id } of members) if (this.#volumeOf(id)?.defect !== undefined) this.#absences.markReplaceable(id);
     if (this.#replicas[0]?.spec.zone === undefined) return;
     const voters = this.votersAmong(this.#replicas);
     if (unevenZones(voters, this.#replicas) !== undefined)
@@ -143,12 +133,12 @@ export class FleetChecks {
   created({ spec: { volume }, sim }: Replica): void {
     if (!this.#createdMs.has(volume)) this.#createdMs.set(volume, this.#context.scheduler.nowMs);
     for (const { id, peerUrls } of this.members)
-      if (peerUrls.includes(sim.url) && this.#volumeOf(id) !== volume) this.#absences.replaceable.add(id);
+      if (peerUrls.includes(sim.url) && this.#volumeOf(id) !== volume) this.#absences.markReplaceable(id);
   }
 
   deleted(replica: Replica): void {
     const member = this.memberOn(replica);
-    if (member !== undefined) this.#absences.replaceable.add(member.id);
+    if (member !== undefined) this.#absences.markReplaceable(member.id);
     this.#deletedMs.set(replica.spec.volume, this.#context.scheduler.nowMs);
     const [lost, all] = [this.lostCount(), votersIn(this.members).length];
     this.#expect(lost === 0 || 2 * lost < all, `the disks of ${lost} of ${all} voters are gone`);
@@ -163,7 +153,7 @@ export class FleetChecks {
   reunited({ identity, state }: Member): void {
     this.#clusterId = identity.clusterId;
     for (const id of state.members.removedIds()) this.#removed.add(id);
-    for (const { id } of this.members) this.#absences.replaceable.add(id);
+    for (const { id } of this.members) this.#absences.markReplaceable(id);
   }
 
   started({ name, sim, spec: { volume } }: Replica, { identity: { clusterId, memberId, incarnation } }: Member): void {
@@ -176,7 +166,7 @@ export class FleetChecks {
     const isCopy = home.volume !== volume && (this.members.length === 0 || this.isMember(memberId));
     const isFirst = !isCopy && home.incarnation === incarnation;
     this.#expect(isFirst, `${name} runs member ${formatId(memberId)} on a second data directory`);
-    this.#absences.add(memberId, restartMs, this.#replicas);
+    this.#absences.restarted(memberId);
     this.#context.injector.recovering([sim]);
   }
 
@@ -213,7 +203,7 @@ export class FleetChecks {
   /** A replica on which `leave()` has resolved has no seat for as long as its process runs. */
   left(replica: Replica): void {
     const member = this.memberOn(replica);
-    const isVoter = member?.isLearner === false && !this.#absences.replaceable.has(member.id);
+    const isVoter = member?.isLearner === false && !this.#absences.isReplaceable(member.id);
     this.#expect(!isVoter, `leave() resolved on ${replica.name}, which is a voter`);
   }
 
@@ -240,11 +230,10 @@ export class FleetChecks {
     const voters = members.filter(({ isLearner }) => !isLearner);
     this.#context.trace.add(`the voters are ${namesOf(voters)}, of ${members.length} members`);
     if (!isFormed) return;
-    const { replaceable } = this.#absences;
     const isMovable = (id: MemberId): boolean => this.#movable.has(this.#volumeOf(id));
     const isVacant =
       Math.min(before.length, after.length) < target ||
-      [...before, ...after].some((id) => replaceable.has(id) || isMovable(id));
+      [...before, ...after].some((id) => this.#absences.isReplaceable(id) || isMovable(id));
     this.#expect(isVacant || !isAdded, 'a replica was added although no seat was vacant');
     this.#expect(isVacant || after.length <= target, 'a replica was promoted although no seat was vacant');
     const wrongCount = `there are ${after.length} voters instead of ${target}`;
@@ -255,7 +244,7 @@ export class FleetChecks {
       const hasLostData = this.#deletedMs.has(volume!) || volume?.defect !== undefined;
       this.#expect(after.length >= target - 1 || hasLostData, wrongCount);
       const text = `voter ${formatId(id)} was removed without a successor, although it was not absent for long`;
-      this.#expect(after.length >= target || replaceable.has(id), text);
+      this.#expect(after.length >= target || this.#absences.isReplaceable(id), text);
     }
   }
 
