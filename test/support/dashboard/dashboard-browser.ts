@@ -6,8 +6,8 @@ import { createRequire } from 'node:module';
 import { findProgram } from '@quorate/base/testing';
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
 
-/** The path of Chromium; undefined if it is not installed. */
-export const chromiumProgram: string | undefined = findProgram('chromium');
+/** The path of Chromium, if it is installed. The full browser is slower, because it renders its own UI for each test. */
+export const chromiumProgram: string | undefined = findProgram('chromium-headless-shell') ?? findProgram('chromium');
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
