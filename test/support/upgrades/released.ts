@@ -79,17 +79,13 @@ function buildCheckout(commit: string, directory: string): boolean {
     if (!checkOut(commit, checkout)) return false;
     // The build links its own packages here. Libraries resolve to those of the current checkout.
     mkdirSync(join(checkout, 'node_modules', '@quorate'), { recursive: true });
-    for (const name of ['lmdb', 'typescript'])
-      symlinkSync(join(root, 'node_modules', name), join(checkout, 'node_modules', name), 'junction');
-    // Only the bundles are needed, not the compiler's output, so it gets a single small project.
-    const config = JSON.parse(readFileSync(join(checkout, 'tsconfig.json'), 'utf8'));
-    config.references = [{ path: 'packages/base' }];
-    config.compilerOptions.noCheck = true;
-    writeFileSync(join(checkout, 'tsconfig.json'), JSON.stringify(config));
-    // Since 0.13.0, the build ignores those references. Before, this flag would compile every package.
-    const { version } = JSON.parse(readFileSync(join(checkout, 'package.json'), 'utf8'));
-    const flags = version.localeCompare('0.13.0', 'en', { numeric: true }) >= 0 ? ['--product-only'] : [];
-    execFileSync(process.execPath, [join(checkout, 'scripts', 'build.mjs'), ...flags], { encoding: 'utf8' });
+    symlinkSync(join(root, 'node_modules', 'lmdb'), join(checkout, 'node_modules', 'lmdb'), 'junction');
+    // Tests need only the bundles, so the steps that check types and write declarations do nothing.
+    const compilerDirectory = join(checkout, 'node_modules', 'typescript', 'bin');
+    mkdirSync(compilerDirectory, { recursive: true });
+    writeFileSync(join(compilerDirectory, 'tsc'), '');
+    writeFileSync(join(checkout, 'scripts', 'declarations.mjs'), 'export function copyDeclarations() {}');
+    execFileSync(process.execPath, [join(checkout, 'scripts', 'build.mjs')], { encoding: 'utf8' });
     publish(checkout, directory);
     return true;
   } finally {
