@@ -1,6 +1,6 @@
 /** Runs more simulator seeds until together they have exercised everything that they should. */
 import { crashPointNames } from '@quorate/base';
-import { runSeed } from '@quorate/sim';
+import { drawSettings, runSeed } from '@quorate/sim';
 import { expect, test } from 'vitest';
 
 const faults = [
@@ -49,7 +49,11 @@ test('seeds inject every fault, reach every crash point and exercise every workl
   ];
   const missing = new Set<string>([...faults, ...crashPointNames, ...tallies]);
   for (let i = 0; i < seedsMax && missing.size > 0; i++) {
-    const report = await runSeed({ seed: 1_000 + i, workload: rare[i % rare.length] });
+    const [seed, workload] = [1_000 + i, rare[i % rare.length]];
+    // Once only faults are missing, a seed that plans none of them adds nothing.
+    const plansMissingFault = drawSettings(seed, workload).plan.some(({ type }) => missing.has(type.name));
+    if (!plansMissingFault && [...missing].every((name) => faults.includes(name))) continue;
+    const report = await runSeed({ seed, workload });
     for (const [name, count] of [...report.faults, ...report.hits, ...report.tallies])
       if (count > 0) missing.delete(name);
   }
