@@ -171,6 +171,8 @@ test('a TestClock fires a timer in the async context that started it', async () 
   );
   await clock.advance(60_000);
   expect(await seen).toBe('acme');
+  // On Node.js 20, its hooks would slow down the promises of all later files in this worker.
+  tenant.disable();
 });
 
 test('a logger without `with`, such as console, gets each message with all its fields', () => {
