@@ -256,7 +256,7 @@ export class Daemon {
       ...telemetry,
       directories: walDir === undefined ? [dataDir] : [dataDir, walDir],
       tls: clientPortTls(this.#config, dataDir, telemetry),
-      certFiles: [clientTls.certFile, peerTls.certFile, peerTls.clientCertFile],
+      keyPairs: [clientTls, peerTls, { certFile: peerTls.clientCertFile, keyFile: peerTls.clientKeyFile }],
       metrics: this.#meter,
     });
   }

@@ -188,7 +188,10 @@ export async function makeServer(
     applicationStallMs: runtime.applicationStallMs,
     // Clients may connect from any address.
     tls: { ...tlsDefaults, certFile, keyFile, trustedCaFile, clientCertAuth, skipClientSanVerify: true },
-    certFiles: [certFile, options.cluster?.peerCertFile ?? ''],
+    keyPairs: [
+      { certFile, keyFile },
+      { certFile: options.cluster?.peerCertFile ?? '', keyFile: options.cluster?.peerKeyFile ?? '' },
+    ],
     metrics: all instanceof PromMeter ? all : undefined,
   });
 }

@@ -234,7 +234,7 @@ function hostWarnings({ metrics, at }: Snapshot, name: string): readonly Finding
     warn(
       title,
       'Clients and peers refuse connections that use an expired certificate.',
-      'Replace the certificate file. It is reloaded automatically.',
+      'Replace the certificate and key files. Restart the member only if the key is a systemd credential.',
     );
   }
   const [open, openMax] = [metrics.value('os_fd_used'), metrics.value('os_fd_limit')];

@@ -13,8 +13,10 @@ const dayMs = 86_400_000;
 const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
 let directory: string;
+let keyFile: string;
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'kvd-certificates-'));
+  keyFile = join(directory, 'key.pem');
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
@@ -36,7 +38,9 @@ test('reports a certificate that is not yet valid, is about to expire, or has ju
     void lines.push(`${level} ${message}${Object(fields).file === file ? ' file' : ''}`);
   const logger = { ...silentLogger, info: write('info'), warn: write('warn'), error: write('error') };
   const problems = new Problems({ clock, logger });
-  const stop = watchCertificateDates([file, file, '', join(directory, 'none.pem')], { clock, meter, problems });
+  writeFileSync(keyFile, privateKey.export({ type: 'pkcs8', format: 'pem' }));
+  const keyPairs = [file, file, '', join(directory, 'none.pem')].map((certFile) => ({ certFile, keyFile }));
+  const stop = watchCertificateDates(keyPairs, { clock, meter, problems });
   const startMs = clock.nowMs();
   /** Returns the log lines from one minute before that day until `forMs` after it starts. */
   const linesAround = (day: number, forMs = 60_000): string[] => {
@@ -46,7 +50,7 @@ test('reports a certificate that is not yet valid, is about to expire, or has ju
     clock.advance(60_000 + forMs);
     return lines.splice(0);
   };
-  const renewal = 'replace the file, no restart is needed';
+  const renewal = 'replace its files, and restart only if the key is a systemd credential';
   const early = 'member certificate is not valid yet: check the system clock';
   expect(lines.splice(0)).toEqual([`error ${early} file`]);
   expect(expirations).toEqual([Math.floor((clock.wallMs() + 91 * dayMs) / 1_000)]);
@@ -58,6 +62,35 @@ test('reports a certificate that is not yet valid, is about to expire, or has ju
   expect(problems.current).toEqual([]);
   stop();
   expect(clock.timerCount).toBe(0);
+});
+
+test.each([
+  ['is the old one', () => {}],
+  ['is unreadable', () => rmSync(keyFile)],
+])('keeps reporting the certificate in use while the key of its renewal %s', (_name, changeKey) => {
+  const clock = new ManualClock();
+  const nowMs = Math.floor(clock.wallMs() / 1_000) * 1_000;
+  const until = (days: number) =>
+    issueLeaf(issueCa(), { notBefore: new Date(nowMs - 100 * dayMs), notAfter: new Date(nowMs + days * dayMs) });
+  const [old, renewed] = [until(3), until(90)];
+  const certFile = join(directory, 'cert.pem');
+  writeFileSync(certFile, old.pem);
+  writeFileSync(keyFile, old.key);
+  const expirations: number[] = [];
+  const meter = { ...silentMeter, gauge: () => ({ set: (value: number) => void expirations.push(value) }) };
+  const problems = new Problems({ clock, logger: silentLogger });
+  const stop = watchCertificateDates([{ certFile, keyFile }], { clock, meter, problems });
+  const reportedLater = () => {
+    clock.advance(120_000);
+    return { days: (expirations.at(-1)! * 1_000 - nowMs) / dayMs, levels: problems.current.map(({ level }) => level) };
+  };
+
+  writeFileSync(certFile, renewed.pem);
+  changeKey();
+  expect(reportedLater()).toEqual({ days: 3, levels: ['warn'] });
+  writeFileSync(keyFile, renewed.key);
+  expect(reportedLater()).toEqual({ days: 90, levels: [] });
+  stop();
 });
 
 describe('a file with a chain', () => {
@@ -83,7 +116,8 @@ describe('a file with a chain', () => {
     const expirations: number[] = [];
     const meter = { ...silentMeter, gauge: () => ({ set: (value: number) => void expirations.push(value) }) };
     const problems = new Problems({ clock, logger: silentLogger });
-    watchCertificateDates([file], { clock, meter, problems })();
+    writeFileSync(keyFile, leaf.key);
+    watchCertificateDates([{ certFile: file, keyFile }], { clock, meter, problems })();
     expect(expirations).toEqual([(nowMs + days * dayMs) / 1_000]);
     expect(problems.current.map(({ level, facts }) => `${level} ${facts?.['subject']}`)).toEqual(reported);
   });

@@ -2,7 +2,8 @@
  * Warns when this member's certificates have expired or soon will. Peers and clients reject them,
  * and the member itself sees only closed connections.
  */
-import type { X509Certificate } from 'node:crypto';
+import { createPrivateKey, type X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
 import { certificatesInFile, intermediatesOf, validityOf } from '@quorate/rpc/tls';
 
@@ -13,6 +14,12 @@ const pollIntervalMs = 60_000;
 const retryIntervalMs = 5_000;
 /** Warn this long before expiry, or at 10% of the certificate's lifetime if that is shorter. */
 const noticeMs = 7 * 24 * hourMs;
+const renewalAdvice = 'replace its files, and restart only if the key is a systemd credential';
+
+export interface KeyPairFiles {
+  readonly certFile: string;
+  readonly keyFile: string;
+}
 
 export interface CertificateDatesOptions {
   readonly clock: Clock;
@@ -23,15 +30,20 @@ export interface CertificateDatesOptions {
 /**
  * Checks the PEM files now, periodically, and when they expire. Returns a function that stops it.
  */
-export function watchCertificateDates(paths: readonly string[], options: CertificateDatesOptions): () => void {
+export function watchCertificateDates(keyPairs: readonly KeyPairFiles[], options: CertificateDatesOptions): () => void {
   const { clock, meter, problems } = options;
-  const files = [...new Set(paths)].filter((path) => path !== '');
+  const keyFiles = new Map(keyPairs.map(({ certFile, keyFile }) => [certFile, keyFile]));
+  keyFiles.delete('');
+  const inUse = new Map<string, readonly X509Certificate[]>();
   let timer: Timer;
   const check = (): void => {
     const nowMs = clock.wallMs();
     let nextMs = pollIntervalMs;
-    for (const file of files) {
-      const chain = chainIn(file, nowMs);
+    for (const [file, keyFile] of keyFiles) {
+      const certificates = certificatesInFile(file);
+      // TLS keeps the previous certificate until the new one has its key, so that one still expires.
+      if (matchesKey(certificates[0], keyFile)) inUse.set(file, certificates);
+      const chain = chainOf(inUse.get(file) ?? certificates, nowMs);
       const found = chain.flatMap((certificate) => problemOf(certificate, file, nowMs) ?? []);
       const problem = found.find(({ level }) => level === 'error') ?? found[0];
       problems.report(`certificate ${file}`, problem);
@@ -52,12 +64,17 @@ const expirationMetric = {
   help: 'Earliest expiration time in a member certificate chain, in seconds since the Unix epoch.',
 };
 
-/**
- * Returns the file's certificate and the intermediate CAs that it depends on, ordered by expiration.
- * Returns none if the file is unreadable or invalid, which the TLS listener reports.
- */
-function chainIn(path: string, nowMs: number): X509Certificate[] {
-  const [leaf, ...others] = certificatesInFile(path);
+function matchesKey(leaf: X509Certificate | undefined, keyFile: string): boolean {
+  try {
+    return leaf?.checkPrivateKey(createPrivateKey(readFileSync(keyFile))) === true;
+  } catch {
+    // The TLS listener reports an unreadable or invalid key.
+    return false;
+  }
+}
+
+/** Returns the first certificate and the intermediate CAs that it depends on, ordered by expiration. */
+function chainOf([leaf, ...others]: readonly X509Certificate[], nowMs: number): X509Certificate[] {
   if (leaf === undefined) return [];
   return [leaf, ...intermediatesOf(leaf, others, nowMs)].sort((a, b) => validityOf(a)[1] - validityOf(b)[1]);
 }
@@ -72,10 +89,10 @@ function problemOf(certificate: X509Certificate, file: string, nowMs: number): P
     return { level: 'error', message, facts };
   }
   if (nowMs > toMs) {
-    const message = 'member certificate has expired: replace the file, no restart is needed';
+    const message = `member certificate has expired: ${renewalAdvice}`;
     return { level: 'error', message, facts };
   }
   if (toMs - nowMs >= Math.min(noticeMs, (toMs - fromMs) / 10)) return undefined;
-  const message = 'member certificate expires soon: replace the file, no restart is needed';
+  const message = `member certificate expires soon: ${renewalAdvice}`;
   return { level: 'warn', message, facts };
 }

@@ -7,7 +7,7 @@ import type { Clock, LogFields, Logger, Meter, Problems } from '@quorate/base';
 import type { Member, MemberConfig } from '@quorate/server';
 import { watchMemory } from '../platform/memory-monitor.ts';
 import { watchEventLoop } from '../platform/process-metrics.ts';
-import { watchCertificateDates } from './certificate-dates.ts';
+import { type KeyPairFiles, watchCertificateDates } from './certificate-dates.ts';
 import { watchDeletedData } from './deleted-data.ts';
 import { DiskSpace } from './disk-space.ts';
 
@@ -20,8 +20,8 @@ const starvedAdvice = 'stop or throttle the other processes, or raise the CPU li
 export interface HostWatchOptions {
   /** The directories that hold the member's data. */
   readonly directories: readonly string[];
-  /** Certificate files to check for expiry. Empty paths are ignored. */
-  readonly certFiles: readonly string[];
+  /** Certificates to check for expiry, with their keys. Empty paths are ignored. */
+  readonly keyPairs: readonly KeyPairFiles[];
   readonly clock: Clock;
   readonly logger: Logger;
   readonly meter: Meter;
@@ -49,8 +49,8 @@ export class HostWatch {
    * Starts the host checks. Call this before starting the member, which a full disk may prevent.
    */
   async start(): Promise<void> {
-    const { directories, certFiles, clock, meter, problems } = this.#options;
-    this.#stops.push(watchCertificateDates(certFiles, { clock, meter, problems }));
+    const { directories, keyPairs, clock, meter, problems } = this.#options;
+    this.#stops.push(watchCertificateDates(keyPairs, { clock, meter, problems }));
     this.#stops.push(watchDeletedData(directories, { clock, meter, problems }));
     const disk = new DiskSpace({ clock, meter, problems, directories, sizes: () => this.#sizes() });
     this.#disk = disk;
