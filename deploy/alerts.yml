@@ -2,6 +2,10 @@
 # Use a separate job for each cluster. `runbook` points to the section of the manual that explains the fix.
 #
 #   rule_files: [alerts.yml]
+#   scrape_configs:
+#     - job_name: kvd
+#       static_configs:
+#         - targets: ["10.0.0.1:2381", "10.0.0.2:2381", "10.0.0.3:2381"]
 groups:
   - name: kvd
     rules:
@@ -59,7 +63,8 @@ groups:
           summary: "p99 WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           runbook: docs/troubleshooting.md#the-wal-disk-is-slow
       - alert: KvdLeaderChanges
-        expr: increase(etcd_server_leader_changes_seen_total[15m]) > 3
+        # increase() extrapolates, so the three changes of a rolling restart can count as more than 3.
+        expr: increase(etcd_server_leader_changes_seen_total[15m]) >= 4
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} saw more than 3 leader changes in 15 minutes"

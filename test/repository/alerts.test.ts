@@ -157,6 +157,9 @@ test('each failure scenario fires exactly its own alert', needs('promtool'), () 
     tests.push(firing({ 'quorate_schedule_waiting_seconds{schedule="report"}': '0+60x60' }, ['ScheduleFailing']));
     tests.push(firing({ quorate_fleet_can_lose_voter: '1x44 0x15', quorate_fleet_seats: '3x60' }, []));
     tests.push(firing({ quorate_fleet_can_lose_voter: '0x60', quorate_fleet_seats: '1x60' }, []));
+    // A rolling restart can move the leadership three times, which increase() extrapolates to more.
+    tests.push(firing({ etcd_server_leader_changes_seen_total: '_x40 1 2 3 4x15' }, []));
+    tests.push(firing({ etcd_server_leader_changes_seen_total: '1x40 2 3 4 5x15' }, ['KvdLeaderChanges']));
     writeFileSync(file, stringify({ rule_files: [alertsFile], evaluation_interval: '1m', tests }));
     const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
     expect({ status, output: stdout + stderr }).toMatchObject({ status: 0 });
