@@ -3,7 +3,7 @@
  * settings against kvd's flag table.
  */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -154,7 +154,41 @@ test('the config file has the same settings as the one in the deployment guide',
   expect(settings(read('etcd.conf.yml'))).toEqual(settings(guide.replaceAll('$n', '1')));
 });
 
+test('disaster recovery restores to the peer URLs of the deployment guide', () => {
+  const page = read('../docs/backup.md');
+  const config = parse(read('etcd.conf.yml'));
+  for (const flag of ['initial-cluster', 'initial-advertise-peer-urls']) {
+    expect(page).toContain(`--${flag} ${config[flag]} `);
+  }
+});
+
+test.each([
+  ['the first endpoint that can reach a quorum', 'b|c', { stdout: 'b\n', stderr: '' }],
+  ['any endpoint without a quorum, and warns', 'none', { stdout: 'a\n', stderr: expect.stringMatching(/may lack/) }],
+])('backup.sh saves from %s', (_name, withQuorum, output) => {
+  const place = mkdtempSync(join(tmpdir(), 'kvd-backup-'));
+  // A real partitioned member fails a read only after a timeout.
+  const kvctl = `#!/bin/sh
+    case "$1 $2" in
+      get*) case $KVCTL_ENDPOINTS in ${withQuorum}) echo value;; *) exit 1;; esac;;
+      'snapshot save') echo "$KVCTL_ENDPOINTS";;
+    esac`;
+  try {
+    writeFileSync(join(place, 'kvctl'), kvctl, { mode: 0o755 });
+    const env = { PATH: `${place}:${process.env['PATH']}`, KVCTL_ENDPOINTS: 'a,b,c' };
+    const result = spawnSync('sh', [join(directory, 'backup.sh'), place], { env, encoding: 'utf8' });
+    expect(result).toMatchObject({ status: 0, ...output });
+  } finally {
+    rmSync(place, { recursive: true });
+  }
+});
+
 describe('systemd', () => {
+  test('restarts kvd too slowly to reach the default limit of five starts in 10 s', () => {
+    const [, delaySeconds] = /^RestartSec=(\d+)s$/m.exec(read('kvd.service'))!;
+    expect(5 * Number(delaySeconds)).toBeGreaterThan(10);
+  });
+
   test.each(['kvd', 'kvd-backup'])('%s waits for the mount that holds the state of its dynamic user', (name) => {
     const unit = read(`${name}.service`).split('\n');
     expect(unit).toEqual(expect.arrayContaining([`StateDirectory=${name}`, `RequiresMountsFor=%S/private/${name}`]));
