@@ -9,7 +9,9 @@
  */
 import type { Clock, Key } from '@quorate/base';
 import type { Bucket } from './buckets.ts';
-import type { ViewUser } from './view-limit.ts';
+
+/** Who a view is opened for. Clients have a lower limit, so that the member can always open its own. */
+export type ViewUser = 'client' | 'member';
 
 /** A key and its value. The caller owns the value, which never aliases the store's memory. */
 export interface Row {

@@ -17,16 +17,16 @@ import type {
   Row,
   RowRange,
   RowRun,
-  RowSize,
   RowSource,
   RowVisit,
   RunningCopy,
+  ViewUser,
 } from './backend.ts';
 import type { Bucket } from './buckets.ts';
 import { type Copies, Defragmenter } from './defragmenter.ts';
 import type { Engine } from './engine.ts';
-import { type RowCursor, takeRows, visitRows } from './row-cursor.ts';
-import { checkViewLimit, endangersDisk, ViewCanceledError, type ViewUser } from './view-limit.ts';
+import { isEmpty, type RowCursor, takeRows, visitRows } from './row-cursor.ts';
+import { ViewLimit } from './view-limit.ts';
 import { type ChangeSet, WriteBuffer } from './write-buffer.ts';
 
 /**
@@ -70,9 +70,7 @@ export class BufferedBackend implements Backend {
   /** The current engine. Defragmentation replaces it. */
   #engine: Engine;
   readonly #buffer = new WriteBuffer();
-  readonly #views = new Set<OwnedView>();
-  /** The engines on which a view has been canceled. */
-  readonly #canceledOn = new WeakSet<Engine>();
+  readonly #views: ViewLimit;
   /** Rows that are pinned for other threads. */
   readonly #pins = new Set<Pin>();
   readonly #defragmenter: Defragmenter;
@@ -105,6 +103,11 @@ export class BufferedBackend implements Backend {
       releaseCommits: () => this.#releaseCommits(),
       swap: (copy, afterClose) => this.#swap(copy, afterClose),
       fail: (error) => this.#stopWriting(error),
+    });
+    this.#views = new ViewLimit({
+      freeBytes: options.freeBytes,
+      copy: this.#defragmenter,
+      onClose: () => this.#closeUnread(),
     });
   }
 
@@ -231,14 +234,7 @@ export class BufferedBackend implements Backend {
   async openView(user: ViewUser = 'client'): Promise<BackendView> {
     await this.commit().done;
     this.#assertOpen();
-    checkViewLimit(this.#views.size, user);
-    const engine = this.#engine;
-    const view = new OwnedView(engine.openView(), engine, this.#canceledOn.has(engine), (closed) => {
-      this.#views.delete(closed);
-      this.#closeUnread();
-    });
-    this.#views.add(view);
-    return view;
+    return this.#views.open(this.#engine, user);
   }
 
   close(): Promise<void> {
@@ -250,7 +246,7 @@ export class BufferedBackend implements Backend {
   async #close(): Promise<void> {
     await this.#defragmenter.cancel();
     await this.#commit().durable;
-    for (const view of [...this.#views]) view.close();
+    this.#views.closeAll();
     await Promise.all([...this.#pins].map(({ released }) => released.promise));
     await Promise.all([...this.#retired].map(({ closed }) => closed.promise));
     await this.#engine.close();
@@ -309,33 +305,9 @@ export class BufferedBackend implements Backend {
     this.#running = false;
     this.#buffer.settle();
     this.#defragmenter.committed(changes);
-    for (const view of this.#views) view.writtenBytes += changes.putBytes;
-    if (this.#views.size > 0) void this.#limitViews();
+    this.#views.committed(this.#engine, changes.putBytes);
     commit.done.resolve();
     this.#startNext();
-  }
-
-  /** Cancels the views that endanger the disk. */
-  async #limitViews(): Promise<void> {
-    const { freeBytes: measure } = this.#options;
-    if (measure === undefined) return;
-    const engine = this.#engine;
-    const views = [...this.#views].filter(
-      (view) => view.engine !== engine || engine.sizeBytes() > view.openedAtSizeBytes,
-    );
-    if (views.length === 0) return;
-    const { canGiveWay } = this.#defragmenter;
-    // A file system that cannot report its free space must not fail backups.
-    const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
-    for (const view of views) {
-      if (!this.#views.has(view)) continue;
-      if (!endangersDisk(view.engine === engine ? view.heldBytes() : 'replaced', freeBytes)) continue;
-      if (canGiveWay) this.#defragmenter.giveWay('a backup, snapshot or hash check needs the remaining disk space');
-      else {
-        this.#canceledOn.add(view.engine);
-        view.cancel();
-      }
-    }
   }
 
   #fail(commit: PendingCommit, error: unknown): void {
@@ -386,7 +358,7 @@ export class BufferedBackend implements Backend {
 
   /** Closes replaced engines that no longer have readers. */
   #closeUnread(): void {
-    const read = new Set([...this.#views, ...this.#pins].map(({ engine }) => engine));
+    const read = new Set([...this.#views.engines(), ...[...this.#pins].map(({ engine }) => engine)]);
     for (const retired of this.#retired) {
       if (retired.isClosing || read.has(retired.engine)) continue;
       retired.close().then(
@@ -447,75 +419,6 @@ class Pin implements PinnedRows {
     this.released.resolve();
     this.#onClose();
   }
-}
-
-/** A view that is closed automatically when its backend closes. */
-class OwnedView implements BackendView {
-  readonly engine: Engine;
-  readonly openedAtSizeBytes: number;
-  /** The bytes that commits have put since the view opened. */
-  writtenBytes = 0;
-  /** Whether an earlier view of the same file was canceled. */
-  readonly #isRetry: boolean;
-  #isCanceled = false;
-  readonly #onClose: (view: OwnedView) => void;
-  #view: BackendView | undefined;
-
-  constructor(view: BackendView, engine: Engine, isRetry: boolean, onClose: (view: OwnedView) => void) {
-    this.#view = view;
-    this.engine = engine;
-    this.openedAtSizeBytes = engine.sizeBytes();
-    this.#isRetry = isRetry;
-    this.#onClose = onClose;
-  }
-
-  /** Returns how much of the file's unused space is charged to this view, rather than to a compaction. */
-  heldBytes(): number {
-    const sizeBytes = this.engine.sizeBytes();
-    const unusedBytes = sizeBytes - this.engine.sizeInUseBytes();
-    // Otherwise, each retry could halve the free space.
-    if (this.#isRetry) return unusedBytes;
-    return Math.min(unusedBytes, Math.max(this.writtenBytes, sizeBytes - this.openedAtSizeBytes));
-  }
-
-  range(bucket: Bucket, range: RowRange): Row[] {
-    if (this.#view === undefined) throw this.#closedError();
-    return isEmpty(range) ? [] : this.#view.range(bucket, range);
-  }
-
-  visit(bucket: Bucket, range: RowRange, visit: RowVisit): void {
-    if (this.#view === undefined) throw this.#closedError();
-    if (!isEmpty(range)) this.#view.visit(bucket, range, visit);
-  }
-
-  sizes(): Iterator<RowSize, void> | undefined {
-    const rows = this.#view?.sizes?.();
-    const next = (): IteratorResult<RowSize, void> => {
-      if (this.#view === undefined) throw this.#closedError();
-      return rows!.next();
-    };
-    return rows === undefined ? undefined : { next };
-  }
-
-  close(): void {
-    this.#view?.close();
-    this.#view = undefined;
-    this.#onClose(this);
-  }
-
-  cancel(): void {
-    this.#isCanceled = true;
-    this.close();
-  }
-
-  #closedError(): Error {
-    return this.#isCanceled ? new ViewCanceledError() : new FatalError('the view is closed');
-  }
-}
-
-/** Returns whether a range cannot contain any key, so that engines need not handle that case. */
-function isEmpty({ from, to, limit }: RowRange): boolean {
-  return (to !== undefined && to <= from) || (limit !== undefined && limit <= 0);
 }
 
 function assertFits(key: Key): void {

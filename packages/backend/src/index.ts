@@ -16,6 +16,7 @@ export type {
   RowSource,
   RowVisit,
   RowVisitor,
+  ViewUser,
 } from './backend.ts';
 export { allBuckets, type Bucket, type BucketName, buckets } from './buckets.ts';
 export { isBulkBatchFull, isOfflineBatchFull } from './bulk-batch.ts';
@@ -31,4 +32,4 @@ export { mayHavePrinted } from './lmdb/printed-errors.ts';
 export { isStoreInUse } from './lmdb/store-in-use.ts';
 export { MemoryBackendFactory, type MemoryProcessOptions } from './memory/memory-backend.ts';
 export type { CommitStep } from './memory/memory-engine.ts';
-export { clientViewsMax, TooManyViewsError, ViewCanceledError, type ViewUser } from './view-limit.ts';
+export { clientViewsMax, TooManyViewsError, ViewCanceledError } from './view-limit.ts';

@@ -142,3 +142,8 @@ function firstKey(baseKey: Key | undefined, overlays: readonly MapCursor<Change>
   }
   return first;
 }
+
+/** Returns whether a range cannot contain any key, so that engines need not handle that case. */
+export function isEmpty({ from, to, limit }: RowRange): boolean {
+  return (to !== undefined && to <= from) || (limit !== undefined && limit <= 0);
+}

@@ -3,11 +3,11 @@
  * in lmdb's reader table, and keeps the pages that later commits free from being reused. Exhausting
  * either the table or the disk would be fatal.
  */
-
-/**
- * Who a view is opened for. Clients have a lower limit, so that the member can always open its own.
- */
-export type ViewUser = 'client' | 'member';
+import { FatalError } from '@quorate/base';
+import type { BackendView, Row, RowRange, RowSize, RowVisit, ViewUser } from './backend.ts';
+import type { Bucket } from './buckets.ts';
+import type { Engine } from './engine.ts';
+import { isEmpty } from './row-cursor.ts';
 
 /** A client's request is rejected when this many views are open. */
 export const clientViewsMax = 256;
@@ -25,7 +25,10 @@ export class TooManyViewsError extends Error {
   }
 }
 
-/** Holds the largest commit and its WAL entries. No view is canceled while this much space is free. */
+/**
+ * Holds the largest commit and its WAL entries. No view is canceled while this much space is free.
+ * It must be free before a burst arrives, because canceling a view returns no space to the WAL.
+ */
 export const burstBytesMax: number = 256 * 1024 ** 2;
 /** A second file, old or new, must leave this much free, because the member exits if the disk fills up. */
 export const copyReserveBytesMin: number = 32 * 1024 ** 2;
@@ -50,7 +53,134 @@ export function endangersDisk(heldBytes: number | 'replaced', freeBytes: number)
   return freeBytes < (heldBytes === 'replaced' ? copyReserveBytesMin : Math.min(heldBytes, burstBytesMax));
 }
 
-/** Throws TooManyViewsError if `open` views have reached the limit for `user`. */
-export function checkViewLimit(open: number, user: ViewUser): void {
-  if (open >= (user === 'client' ? clientViewsMax : memberViewsMax)) throw new TooManyViewsError(open);
+export interface ViewLimitOptions {
+  /** Returns the free space on the store's disk. Without it, no view is canceled. */
+  readonly freeBytes: (() => Promise<number>) | undefined;
+  /** The defragmentation copy. A background one is abandoned before any view is canceled. */
+  readonly copy: { readonly canGiveWay: boolean; giveWay(reason: string): void };
+  /** Called after a view is closed or canceled. */
+  readonly onClose: () => void;
+}
+
+/** Owns the open views of one backend. */
+export class ViewLimit {
+  readonly #options: ViewLimitOptions;
+  readonly #views = new Set<LimitedView>();
+  /** The engines on which a view has been canceled. */
+  readonly #canceledOn = new WeakSet<Engine>();
+
+  constructor(options: ViewLimitOptions) {
+    this.#options = options;
+  }
+
+  /** Opens a view of `engine`. Throws TooManyViewsError at the limit for `user`. */
+  open(engine: Engine, user: ViewUser): BackendView {
+    const { size } = this.#views;
+    if (size >= (user === 'client' ? clientViewsMax : memberViewsMax)) throw new TooManyViewsError(size);
+    const view = new LimitedView(engine, (closed) => {
+      this.#views.delete(closed);
+      this.#options.onClose();
+    });
+    // A retry is charged all unused pages. Otherwise, each one could halve the free space.
+    if (this.#canceledOn.has(engine)) view.chargedBytes = Number.POSITIVE_INFINITY;
+    this.#views.add(view);
+    return view;
+  }
+
+  /** Returns the engines that open views are reading. */
+  engines(): Engine[] {
+    return [...this.#views].map(({ engine }) => engine);
+  }
+
+  /** Charges the views for a commit to the `live` engine, and cancels those that endanger the disk. */
+  committed(live: Engine, putBytes: number): void {
+    for (const view of this.#views) view.chargedBytes += putBytes;
+    if (this.#views.size > 0) void this.#enforce(live);
+  }
+
+  closeAll(): void {
+    for (const view of [...this.#views]) view.close();
+  }
+
+  async #enforce(live: Engine): Promise<void> {
+    const { freeBytes: measure, copy } = this.#options;
+    if (measure === undefined) return;
+    const views = [...this.#views].filter((view) => view.engine !== live || view.grownBytes() > 0);
+    if (views.length === 0) return;
+    // Read this first, because the measurement may still count a copy that is being removed.
+    const { canGiveWay } = copy;
+    // A file system that cannot report its free space must not fail backups.
+    const freeBytes = await measure().catch(() => Number.POSITIVE_INFINITY);
+    for (const view of views) {
+      if (!this.#views.has(view)) continue;
+      if (!endangersDisk(view.engine === live ? view.heldBytes() : 'replaced', freeBytes)) continue;
+      if (canGiveWay) copy.giveWay('a backup, snapshot or hash check needs the remaining disk space');
+      else {
+        this.#canceledOn.add(view.engine);
+        view.cancel();
+      }
+    }
+  }
+}
+
+/** A view that can be closed or canceled while its reader still holds it. */
+class LimitedView implements BackendView {
+  readonly engine: Engine;
+  /** The bytes that commits have put since the view opened, or infinity for a retry. */
+  chargedBytes = 0;
+  readonly #openedAtSizeBytes: number;
+  readonly #onClose: (view: LimitedView) => void;
+  #isCanceled = false;
+  #view: BackendView | undefined;
+
+  constructor(engine: Engine, onClose: (view: LimitedView) => void) {
+    this.engine = engine;
+    this.#view = engine.openView();
+    this.#openedAtSizeBytes = engine.sizeBytes();
+    this.#onClose = onClose;
+  }
+
+  grownBytes(): number {
+    return this.engine.sizeBytes() - this.#openedAtSizeBytes;
+  }
+
+  /** Returns how much of the file's unused space is due to this view, rather than to a compaction. */
+  heldBytes(): number {
+    const unusedBytes = this.engine.sizeBytes() - this.engine.sizeInUseBytes();
+    return Math.min(unusedBytes, Math.max(this.chargedBytes, this.grownBytes()));
+  }
+
+  range(bucket: Bucket, range: RowRange): Row[] {
+    if (this.#view === undefined) throw this.#closedError();
+    return isEmpty(range) ? [] : this.#view.range(bucket, range);
+  }
+
+  visit(bucket: Bucket, range: RowRange, visit: RowVisit): void {
+    if (this.#view === undefined) throw this.#closedError();
+    if (!isEmpty(range)) this.#view.visit(bucket, range, visit);
+  }
+
+  sizes(): Iterator<RowSize, void> | undefined {
+    const rows = this.#view?.sizes?.();
+    const next = (): IteratorResult<RowSize, void> => {
+      if (this.#view === undefined) throw this.#closedError();
+      return rows!.next();
+    };
+    return rows === undefined ? undefined : { next };
+  }
+
+  close(): void {
+    this.#view?.close();
+    this.#view = undefined;
+    this.#onClose(this);
+  }
+
+  cancel(): void {
+    this.#isCanceled = true;
+    this.close();
+  }
+
+  #closedError(): Error {
+    return this.#isCanceled ? new ViewCanceledError() : new FatalError('the view is closed');
+  }
 }

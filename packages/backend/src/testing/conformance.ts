@@ -7,10 +7,10 @@ import type { Key } from '@quorate/base';
 import { scaled, testScale } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import type { Backend, BackendFactory, BackendView, Commit, Row, RowRange } from '../backend.ts';
+import type { Backend, BackendFactory, BackendView, Commit, Row, RowRange, ViewUser } from '../backend.ts';
 import { allBuckets, type Bucket, buckets } from '../buckets.ts';
 import { keyLengthMax } from '../buffered-backend.ts';
-import { clientViewsMax, memberViewsMax, TooManyViewsError, type ViewUser } from '../view-limit.ts';
+import { clientViewsMax, memberViewsMax, TooManyViewsError } from '../view-limit.ts';
 import { HurriedClock } from './hurried-clock.ts';
 import { SeenRows } from './seen-rows.ts';
 
