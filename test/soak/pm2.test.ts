@@ -1,6 +1,6 @@
 /** Installs PM2 and the packed package, and runs the PM2 template as its README describes. */
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -13,7 +13,7 @@ import { waitFor } from '../support/servers/kvd-process.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
-test('a reload fails no request and skips no number', needs('Node.js 24', recentNode !== undefined), async () => {
+test('survives a reload, a crash and a failed open', needs('Node.js 24', recentNode !== undefined), async () => {
   const folder = mkdtempSync(join(tmpdir(), 'quorate-pm2-'));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const app = join(folder, 'app');
@@ -66,4 +66,16 @@ test('a reload fails no request and skips no number', needs('Node.js 24', recent
   });
   await run('node', 'src/reset.ts');
   expect(await take()).toBe(1);
+
+  // A file in place of the data directory makes `open` reject, as a full disk does.
+  await run('pm2', 'stop', 'tickets');
+  rmSync(join(app, 'data'), { recursive: true });
+  writeFileSync(join(app, 'data'), '');
+  await run('pm2', 'flush');
+  await run('pm2', 'start', '0', '--listen-timeout', '1000');
+  await waitFor('the process to exit', 30_000, async () => {
+    return readFileSync(join(env.PM2_HOME, 'pm2.log'), 'utf8').includes('exited with code') || undefined;
+  });
+  rmSync(join(app, 'data'));
+  expect(await waitFor('a restart', 30_000, () => take().catch(() => undefined))).toBe(1);
 });

@@ -4,6 +4,9 @@ module.exports = {
       name: 'tickets',
       script: 'src/main.ts',
       interpreter: 'node',
+      // PM2 only logs unhandled rejections, so a process whose store fails to open would never exit and restart.
+      node_args: '--unhandled-rejections=strict',
+      restart_delay: 1_000,
       // The data directory is relative to this one.
       cwd: __dirname,
       // The store changes its files even when idle, so `watch: true` would otherwise restart in a loop.
