@@ -7,7 +7,7 @@ import { buildApp } from './app.ts';
 
 const clock = new TestClock();
 const db = await open({ inMemory: true, clock });
-const [here, there] = [buildApp(db), buildApp(db)];
+const app = buildApp(db);
 
 let status = 503;
 const received: unknown[] = [];
@@ -18,7 +18,7 @@ const receiver = createServer((request, response) => {
 await once(receiver, 'listening');
 
 after(async () => {
-  await Promise.all([here.close(), there.close()]);
+  await app.close();
   receiver.close();
   await db.close();
 });
@@ -27,16 +27,16 @@ test('tries a failing delivery five times, keeps it, and delivers it later', asy
   const address = receiver.address();
   assert(typeof address === 'object' && address !== null);
   const payload = { url: `http://127.0.0.1:${address.port}`, event: { paid: true } };
-  const { id } = (await here.inject({ method: 'POST', url: '/deliveries', payload })).json();
+  const { id } = (await app.inject({ method: 'POST', url: '/deliveries', payload })).json();
 
-  const counts = async () => (await there.inject('/health')).json();
+  const counts = async () => (await app.inject('/health')).json();
   while ((await counts()).dead === 0) await clock.advance(1_000);
   assert.deepEqual(received, Array(5).fill(id));
-  const [dead] = (await there.inject('/dead')).json();
+  const [dead] = (await app.inject('/dead')).json();
   assert.match(dead.error.message, /returned 503/);
 
   status = 200;
-  await there.inject({ method: 'POST', url: `/dead/${id}/retry` });
+  await app.inject({ method: 'POST', url: `/dead/${id}/retry` });
   while (received.length < 6) await clock.advance(1_000);
   while ((await counts()).active > 0) await clock.advance(100);
   assert.deepEqual(await counts(), { ready: 0, delayed: 0, active: 0, dead: 0 });
