@@ -194,7 +194,8 @@ describe('names', () => {
     ];
     const ofFio = ['name', 'directory', 'rw', 'ioengine', 'fdatasync', 'bs', 'size'];
     const ofKubectl = ['replicas', 'rm', 'restart', 'image', 'overrides'];
-    const known = new Set([...ofKvd, ...ofOthers, ...ofTools, ...ofFio, ...ofKubectl]);
+    const ofPm2 = ['no-pmx', 'kill-timeout', 'restart-delay'];
+    const known = new Set([...ofKvd, ...ofOthers, ...ofTools, ...ofFio, ...ofKubectl, ...ofPm2]);
     const isFine = (found: string): boolean => known.has(found);
     expect(problems(/(?<![\w-])--([a-z][a-z0-9-]*)/g, isFine)).toEqual([]);
   });

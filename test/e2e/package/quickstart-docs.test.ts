@@ -115,19 +115,22 @@ test('the quickstart grows its program to three replicas, and kills one', needs(
 
 test('the one-host guide runs a service, and restores it', needs('date'), async () => {
   const page = read('docs/shared-directory.md');
-  const [start, put, backUp, restore] = blocks(page, 'sh');
+  const [start, put, , backUp, restore] = blocks(page, 'sh');
   const project = new Project();
   project.save('service.mjs', blocks(page, 'javascript')[0]!);
 
   const service = project.start(start!);
   await project.until(put!, 'OK');
-  await project.run(`${backUp}kvctl --data-dir data put hello lost\n${restore}`);
+  // The rehearsal can be repeated.
+  await project.run(`${backUp}kvctl --data-dir data put hello lost\n${restore}${restore}`);
   service.signal('SIGTERM');
   expect(await service.ended()).toMatchObject({ end: 0 });
 
   await project.run('mv data old; mv restored data');
-  project.start(start!);
+  const restored = project.start(start!);
   await project.until('kvctl --data-dir data get hello', 'world');
+  restored.signal('SIGINT');
+  expect(await restored.ended()).toMatchObject({ end: 0 });
 });
 
 const hasTools = ['curl', 'openssl'].every((name) => findProgram(name) !== undefined);
@@ -170,8 +173,10 @@ test('the production guide runs a fleet, and restores it', needs('curl and opens
   for (const replica of replicas) await replica.kill();
   for (const { directory } of hosts) rmSync(join(directory, 'data'), { recursive: true });
   renameSync(join(first.directory, 'restored'), join(first.directory, 'data'));
-  await startAll();
+  const restored = await startAll();
   await hosts[2]!.until('kvctl --data-dir data get hello', 'world');
   // Fencing tokens are revisions, so they must pass even those of many lost writes.
   expect(await nextRevision()).toBeGreaterThan(lostRevision + 1_000_000);
+  restored[2]!.signal('SIGINT');
+  expect(await restored[2]!.ended()).toMatchObject({ end: 0 });
 });
