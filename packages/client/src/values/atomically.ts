@@ -133,8 +133,8 @@ type AtomicArguments = {
 /**
  * Runs `body` as an optimistic transaction and resolves with its result. `body` runs again whenever
  * a key or a range that it read was modified concurrently, so it must have no side effects other
- * than through its argument. If it throws, nothing is written. After a conflict, a client runs its
- * transactions on the same key or prefix one at a time.
+ * than through its argument, an {@link AtomicWithRanges}. If it throws, nothing is written. After a
+ * conflict, a client runs its transactions on the same key or prefix one at a time.
  *
  * @example
  * ```ts
