@@ -482,8 +482,21 @@ describe('endpoints', () => {
       Member.create({ id: 2n }),
     ];
     const both = cluster().respond(clusterService.methods.memberList, { members }).respond(status, { header });
-    const { stdout } = await both.run('endpoint status --cluster --endpoints b:1');
+    const { stdout, stderr } = await both.run('endpoint status --cluster --endpoints b:1');
+    expect(stderr).toBe('');
     expect(stdout.match(/^http:\S+/gm)).toEqual(['http://a:1,', 'http://a:2,']);
+  });
+
+  test.each(['endpoint health', 'endpoint status', 'defrag'])('%s --cluster warns of skipped members', async (line) => {
+    const members = [Member.create({ id: 1n, name: 'embedded' })];
+    const fleet = cluster().respond(clusterService.methods.memberList, { members });
+    const { code, stderr } = await fleet.run(`${line} --cluster`);
+    expect([code, stderr]).toEqual([0, expect.stringContaining('skips members without client URLs (1 of 1)')]);
+  });
+
+  test('defrag warns that --cluster does not apply to a data directory', async () => {
+    const { stderr } = await cluster().run('defrag --cluster --data-dir /dev/null/data');
+    expect(stderr).toMatch(/^Warning: --cluster has no effect with --data-dir/);
   });
 
   test('--cluster fails if the member list is unavailable', async () => {

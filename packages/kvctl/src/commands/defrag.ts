@@ -29,6 +29,7 @@ member must be stopped, or run in an application that opened the directory with 
   },
   run: async ({ flags: { cluster, dataDir }, line, terminal }) => {
     if (dataDir === '') return withSession({ terminal, line }, (session) => defragmentMembers(session, cluster));
+    if (cluster) terminal.err('Warning: --cluster has no effect with --data-dir. Run this command on each host.\n');
     try {
       await defragmentFiles(terminal, dataDir);
     } catch (error) {

@@ -133,10 +133,18 @@ class Report<T> {
  * Returns the configured endpoints or, with `--cluster`, the client URLs of all members. Throws
  * ExitError if the member list is unavailable.
  */
-export async function endpointsOf({ client, call }: Session, isCluster: boolean): Promise<readonly string[]> {
+export async function endpointsOf({ client, call, terminal }: Session, isCluster: boolean): Promise<readonly string[]> {
   if (!isCluster) return client.endpoints;
   try {
     const { members } = await client.cluster.memberList({}, call);
+    // A member that has never started has no name, and etcdctl skips it silently too.
+    const skipped = members.filter(({ name, clientURLs }) => name !== '' && clientURLs.length === 0);
+    if (skipped.length > 0) {
+      terminal.err(
+        `Warning: --cluster skips members without client URLs (${skipped.length} of ${members.length}). ` +
+          'Use --data-dir instead on each of their hosts, or check a fleet with "kvctl fleet status".\n',
+      );
+    }
     return members.flatMap((member) => member.clientURLs);
   } catch (error) {
     const reason = fromText(errorText(error));
