@@ -61,6 +61,22 @@ describe('Values.update', () => {
     expect(await cluster.clock.settle(Promise.all([...before, increment()]))).toEqual([1, 2, 3]);
   });
 
+  test('does not delay an update for the slow changes of other namespace objects', async () => {
+    const { cluster, client } = setUp();
+    const slow = (count?: number): Promise<number> => sleep(cluster.clock, 400).then(() => plusOne(count));
+    const others = [1, 2, 3].map(() => client.namespace('a/').json.update('n', slow));
+    const fast = client.json.update('a/n', plusOne, { timeoutMs: 300 });
+    const [first] = await cluster.clock.settle(Promise.all([fast, ...others]));
+    expect([first, cluster.state]).toEqual([1, { 'a/n': '4' }]);
+  });
+
+  test('batches async changes of different namespace objects if they wait for no I/O', async () => {
+    const { cluster, client } = setUp();
+    const increment = (): Promise<number> => client.namespace('a/').json.update<number>('n', async (n) => plusOne(n));
+    await cluster.clock.settle(Promise.all(Array.from({ length: 20 }, increment)));
+    expect([cluster.state, cluster.revision]).toEqual([{ 'a/n': '20' }, 3]);
+  });
+
   test('applies slow changes exactly once, and in the order of each namespace object', () => {
     const delayMs = fc.constantFrom(0, 0, 600, 2_500);
     const plans = fc.array(fc.record({ handle: fc.nat(2), pauseMs: delayMs, changeMs: delayMs }), { minLength: 1 });

@@ -8,7 +8,6 @@ import { Deferred, isThenable, type Key, keyFromBytes, keyToBytes, TransientMap,
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { callerAccess } from '../calls/caller-access.ts';
-import { turnMsMax } from '../calls/conflict-queues.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
@@ -110,7 +109,7 @@ export class ValueUpdates<Base> {
   readonly #codec: ValueCodec<Base>;
   /** Set by the first update, because the space creates this object before it has its caller. */
   #scope: QueueScope<Base> | undefined;
-  /** The queues that other namespace objects have left, because of a slow change. */
+  /** The queues that other namespace objects have left, because a change waited for I/O. */
   #ownQueues: Queues<Base> | undefined;
   /** Calls that use the client's timeout are kept apart, so that other keys cannot extend it. */
   readonly #batchers: { readonly timed: Batchers; readonly untimed: Batchers } | undefined;
@@ -217,8 +216,11 @@ export class ValueUpdates<Base> {
         const { changes, ttl } = batch;
         if (changes.length === 0) return undefined;
         const { outcomes, value } = await this.#apply(batch, current.value);
-        // The value may include updates that have moved to another queue.
-        if (batch.changes.length < changes.length) continue;
+        if (batch.changes.length < changes.length) {
+          // The value may include updates that have moved to another queue, which has probably written since.
+          current = undefined;
+          continue;
+        }
         if (value === undefined) {
           // All changes threw, possibly because of a value that is out of date.
           if (!current.isFresh) {
@@ -281,8 +283,14 @@ export class ValueUpdates<Base> {
 
   /** Waits for an async change. One that hangs must not block the key after its timeout. */
   #awaitChange(batch: Batch<Base>, returned: Base | Promise<Base>, done: Deferred<Base>): Promise<Base> {
-    const timer = this.#space.clock.after(turnMsMax, () => this.#stopSharing(batch));
-    return Promise.race([done.promise, returned]).finally(() => timer.cancel());
+    let isPending = true;
+    // Changes run one at a time, so any longer grace period would add up for the updates behind them.
+    this.#space.clock.soon(() => {
+      if (isPending) this.#stopSharing(batch);
+    });
+    return Promise.race([done.promise, returned]).finally(() => {
+      isPending = false;
+    });
   }
 
   #batchersOf({ timeoutMs }: CallOptions): Batchers | undefined {

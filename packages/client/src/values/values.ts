@@ -259,8 +259,8 @@ export class Values<Base> {
    * write, so a process can count tens of thousands of events per second.
    *
    * A handle's other updates of the key wait for an async `change`, even after `close`. Those of
-   * other namespace objects wait for it for up to a second. It must not return a buffer that the
-   * updates of other keys reuse.
+   * other namespace objects compete with it instead, so reuse one object if `change` waits for I/O.
+   * It must not return a buffer that the updates of other keys reuse.
    *
    * To keep the process closest to the leader from winning every race, an update that loses twice
    * in a row claims priority. Other processes then delay their updates of that key until it has
