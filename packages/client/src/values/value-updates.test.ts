@@ -77,6 +77,19 @@ describe('Values.update', () => {
     expect([cluster.state, cluster.revision]).toEqual([{ 'a/n': '20' }, 3]);
   });
 
+  test('runs the slow changes of many namespace objects at most three times each', async () => {
+    const { cluster, client } = setUp();
+    let runs = 0;
+    const slow = (count?: number): Promise<number> => {
+      runs++;
+      return sleep(cluster.clock, 20).then(() => plusOne(count));
+    };
+    const updates = Array.from({ length: 40 }, () => client.namespace('a/').json.update('n', slow));
+    await cluster.clock.settle(Promise.all(updates));
+    expect(cluster.state).toEqual({ 'a/n': '40' });
+    expect(runs).toBeLessThanOrEqual(3 * 40);
+  });
+
   test('applies slow changes exactly once, and in the order of each namespace object', () => {
     const delayMs = fc.constantFrom(0, 0, 600, 2_500);
     const plans = fc.array(fc.record({ handle: fc.nat(2), pauseMs: delayMs, changeMs: delayMs }), { minLength: 1 });

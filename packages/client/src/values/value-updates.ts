@@ -1,13 +1,14 @@
 /**
  * Read-modify-write of single values, such as counters, using compare-and-swap. Each process
  * batches concurrent updates of a key into one write, and a starvation guard shares the key fairly
- * between processes.
+ * between processes. See docs/internals/updates.md.
  */
 import { AsyncResource } from 'node:async_hooks';
 import { Deferred, isThenable, type Key, keyFromBytes, keyToBytes, TransientMap, unlessAborted } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { callerAccess } from '../calls/caller-access.ts';
+import type { Turn } from '../calls/conflict-queues.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
@@ -100,10 +101,7 @@ interface QueueScope<Base> {
 /** The queues of each client, by codec. Applications may create a namespace object for each request. */
 const queuesByRoot = new WeakMap<object, Map<object, unknown>>();
 
-/**
- * Updates the values of a client or a namespace. The one that starts a key's queue sends all its writes.
- * Invariant: one object's pending updates of a key are all in one queue or its batch, which keeps their order.
- */
+/** Updates the values of a client or a namespace. The one that starts a key's queue sends all its writes. */
 export class ValueUpdates<Base> {
   readonly #space: Space;
   readonly #codec: ValueCodec<Base>;
@@ -204,7 +202,9 @@ export class ValueUpdates<Base> {
    */
   async #commitBatch(batch: Batch<Base>, known: KeyState | undefined): Promise<KeyState | undefined> {
     const key = keyToBytes(batch.key);
-    const guard = this.#space.kv.turns.guard(this.#space, batch.key);
+    const { kv, clock } = this.#space;
+    const guard = kv.turns.guard(this.#space, batch.key);
+    let turn: Turn | undefined;
     refill(batch);
     try {
       const hasWaited = await guard.yieldToStarving();
@@ -238,8 +238,13 @@ export class ValueUpdates<Base> {
         guard.conflict();
         // The response may be older than the updates that join now.
         current = { ...stateOf(response.responses[0]!.responseRange!.kvs), isFresh: !refill(batch) };
+        if (turn !== undefined || batch.queue.listedIn === this.#scope!.queues) continue;
+        // Separate queues of one key retry one at a time, or their attempts would grow quadratically.
+        turn = await kv.turns.take([batch.key], { clock, signal: new AbortController().signal });
+        if (turn.hasWaited) current = undefined;
       }
     } finally {
+      turn?.end();
       guard.end();
     }
   }
