@@ -142,7 +142,7 @@ export async function endpointsOf({ client, call, terminal }: Session, isCluster
     if (skipped.length > 0) {
       terminal.err(
         `Warning: --cluster skips members without client URLs (${skipped.length} of ${members.length}). ` +
-          'Use --data-dir instead on each of their hosts, or check a fleet with "kvctl fleet status".\n',
+          'On their hosts, use --data-dir without --cluster, or check a fleet with "kvctl fleet status".\n',
       );
     }
     return members.flatMap((member) => member.clientURLs);
