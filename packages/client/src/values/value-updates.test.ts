@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Client } from '../client.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
+import { atomically } from './atomically.ts';
 import { jsonCodec } from './value-codec.ts';
 import { ValueUpdates } from './value-updates.ts';
 
@@ -77,17 +78,34 @@ describe('Values.update', () => {
     expect([cluster.state, cluster.revision]).toEqual([{ 'a/n': '20' }, 3]);
   });
 
-  test('runs the slow changes of many namespace objects at most three times each', async () => {
+  test.each([
+    ['update', 'update'],
+    ['update', 'atomically'],
+    ['atomically', 'update'],
+  ] as const)('retries a fast %s without waiting for slow calls of %s', async (fastKind, slowKind) => {
     const { cluster, client } = setUp();
-    let runs = 0;
-    const slow = (count?: number): Promise<number> => {
-      runs++;
-      return sleep(cluster.clock, 20).then(() => plusOne(count));
+    const increment = (kind: typeof fastKind, changeMs: number, timeoutMs?: number): Promise<unknown> => {
+      const space = client.namespace('a/');
+      const change = (count?: number): Promise<number> => sleep(cluster.clock, changeMs).then(() => plusOne(count));
+      if (kind === 'update') return space.json.update('n', change, { timeoutMs });
+      return atomically(space, async ({ json }) => json.put('n', await change(await json.get<number>('n'))), {
+        timeoutMs,
+      });
     };
-    const updates = Array.from({ length: 40 }, () => client.namespace('a/').json.update('n', slow));
-    await cluster.clock.settle(Promise.all(updates));
-    expect(cluster.state).toEqual({ 'a/n': '40' });
-    expect(runs).toBeLessThanOrEqual(3 * 40);
+    const slow = Array.from({ length: 6 }, () => increment(slowKind, 400));
+    const fast = [1, 2].map(() => sleep(cluster.clock, 550).then(() => increment(fastKind, 10, 200)));
+    await cluster.clock.settle(Promise.all([...slow, ...fast]));
+    expect(cluster.state).toEqual({ 'a/n': '8' });
+  });
+
+  test('does not delay an update by a round trip for each slow change ahead of it', async () => {
+    const { cluster, client } = setUp();
+    withLatency(cluster, client, 10);
+    const slow = (count?: number): Promise<number> => sleep(cluster.clock, 400).then(() => plusOne(count));
+    const others = Array.from({ length: 10 }, () => client.namespace('a/').json.update('n', slow));
+    const fast = client.json.update('a/n', plusOne, { timeoutMs: 100 });
+    const [first] = await cluster.clock.settle(Promise.all([fast, ...others]));
+    expect([first, cluster.state]).toEqual([1, { 'a/n': '11' }]);
   });
 
   test('applies slow changes exactly once, and in the order of each namespace object', () => {

@@ -8,7 +8,6 @@ import { Deferred, isThenable, type Key, keyFromBytes, keyToBytes, TransientMap,
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { callerAccess } from '../calls/caller-access.ts';
-import type { Turn } from '../calls/conflict-queues.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
@@ -148,7 +147,7 @@ export class ValueUpdates<Base> {
     }
   }
 
-  #add(waiting: PendingUpdate<Base>): void {
+  #add(waiting: PendingUpdate<Base>, known?: KeyState): void {
     this.#scope ??= queueScopeOf(this.#space, this.#codec);
     const { queues, prefix } = this.#scope;
     // An empty key is invalid, and must not share the queue of the key that equals the prefix.
@@ -160,11 +159,11 @@ export class ValueUpdates<Base> {
     }
     const begun = { fullKey, updates: [waiting], listedIn: queues };
     queues.set(fullKey, begun);
-    void this.#work(waiting.key, begun);
+    void this.#work(waiting.key, begun, known);
   }
 
   /** Moves the updates of other namespace objects to a new queue, since this object's change may be waiting for one. */
-  #stopSharing(batch: Batch<Base>): void {
+  #stopSharing(batch: Batch<Base>, current: KeyState): void {
     const { queue, changes } = batch;
     if (queue.listedIn !== this.#scope!.queues) return;
     queue.listedIn.delete(queue.fullKey);
@@ -172,11 +171,13 @@ export class ValueUpdates<Base> {
     queue.listedIn.set(queue.fullKey, queue);
     batch.changes = changes.filter(({ owner }) => owner === this);
     const others = changes.filter(({ owner }) => owner !== this);
-    for (const update of [...others, ...queue.updates.splice(0)]) update.owner.#add(update);
+    // If each new queue read the key, an update would wait a round trip for every slow change ahead of it.
+    const known = { ...current, isFresh: false };
+    for (const update of [...others, ...queue.updates.splice(0)]) update.owner.#add(update, known);
   }
 
-  async #work(key: Key, queue: Queue<Base>): Promise<void> {
-    let current: KeyState | undefined;
+  async #work(key: Key, queue: Queue<Base>, known?: KeyState): Promise<void> {
+    let current = known;
     while (queue.updates.length > 0) {
       const [{ ttl, context }] = queue.updates as [PendingUpdate<Base>];
       const batch: Batch<Base> = { key, ttl, queue, changes: [] };
@@ -202,9 +203,7 @@ export class ValueUpdates<Base> {
    */
   async #commitBatch(batch: Batch<Base>, known: KeyState | undefined): Promise<KeyState | undefined> {
     const key = keyToBytes(batch.key);
-    const { kv, clock } = this.#space;
-    const guard = kv.turns.guard(this.#space, batch.key);
-    let turn: Turn | undefined;
+    const guard = this.#space.kv.turns.guard(this.#space, batch.key);
     refill(batch);
     try {
       const hasWaited = await guard.yieldToStarving();
@@ -215,7 +214,7 @@ export class ValueUpdates<Base> {
         batch.changes = batch.changes.filter(({ isAbandoned }) => !isAbandoned);
         const { changes, ttl } = batch;
         if (changes.length === 0) return undefined;
-        const { outcomes, value } = await this.#apply(batch, current.value);
+        const { outcomes, value } = await this.#apply(batch, current);
         if (batch.changes.length < changes.length) {
           // The value may include updates that have moved to another queue, which has probably written since.
           current = undefined;
@@ -238,13 +237,8 @@ export class ValueUpdates<Base> {
         guard.conflict();
         // The response may be older than the updates that join now.
         current = { ...stateOf(response.responses[0]!.responseRange!.kvs), isFresh: !refill(batch) };
-        if (turn !== undefined || batch.queue.listedIn === this.#scope!.queues) continue;
-        // Separate queues of one key retry one at a time, or their attempts would grow quadratically.
-        turn = await kv.turns.take([batch.key], { clock, signal: new AbortController().signal });
-        if (turn.hasWaited) current = undefined;
       }
     } finally {
-      turn?.end();
       guard.end();
     }
   }
@@ -255,10 +249,10 @@ export class ValueUpdates<Base> {
    */
   async #apply(
     batch: Batch<Base>,
-    current: Buffer | undefined,
+    current: KeyState,
   ): Promise<{ readonly outcomes: readonly Outcome<Base>[]; readonly value: Buffer | undefined }> {
     const { changes } = batch;
-    let value = current;
+    let { value } = current;
     let isChanged = false;
     const outcomes: Outcome<Base>[] = [];
     for (const { owner, key, change, context, done, isAbandoned } of changes) {
@@ -273,7 +267,10 @@ export class ValueUpdates<Base> {
         const own = value !== undefined && this.#codec === bytesCodec ? Buffer.from(value) : value;
         const decoded = own === undefined ? undefined : readValue(this.#codec, { key: keyToBytes(key), value: own });
         const returned = context.runInAsyncScope(change, undefined, decoded);
-        const limited = isThenable(returned) ? owner.#awaitChange(batch, returned, done) : returned;
+        // A change that hangs must not block the key after its timeout.
+        const limited = isThenable(returned)
+          ? owner.#awaitChange(batch, current, Promise.race([done.promise, returned]))
+          : returned;
         // During an await, the change of another key could overwrite the returned bytes.
         const changed = ArrayBuffer.isView(returned) ? (returned as Base) : await limited;
         value = copyToBuffer(this.#codec.encode(changed), 'value');
@@ -286,14 +283,14 @@ export class ValueUpdates<Base> {
     return { outcomes, value: isChanged ? value : undefined };
   }
 
-  /** Waits for an async change. One that hangs must not block the key after its timeout. */
-  #awaitChange(batch: Batch<Base>, returned: Base | Promise<Base>, done: Deferred<Base>): Promise<Base> {
+  /** Waits for an async change, and stops sharing the queue if it waits for I/O. */
+  #awaitChange(batch: Batch<Base>, current: KeyState, result: Promise<Base>): Promise<Base> {
     let isPending = true;
     // Changes run one at a time, so any longer grace period would add up for the updates behind them.
     this.#space.clock.soon(() => {
-      if (isPending) this.#stopSharing(batch);
+      if (isPending) this.#stopSharing(batch, current);
     });
-    return Promise.race([done.promise, returned]).finally(() => {
+    return result.finally(() => {
       isPending = false;
     });
   }
