@@ -49,7 +49,10 @@ test.for(runs)('the member of $name survives, thread: $thread', { timeout: 1_200
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const [memberOptions, callerOptions] = await topologies[name]!(directory);
   const options = JSON.stringify({ ...memberOptions, thread });
-  const member = spawn(process.execPath, ['--input-type=module', '--eval', holder, options], {
+  // V8 cannot see the emulated limit. Its young generation has 2 MiB in such a container, but would
+  // reach 128 MiB on Node.js 24, so allow the 32 MiB of Node.js 20. A member's thread sets its own size.
+  const flags = thread ? [] : ['--max-semi-space-size=16'];
+  const member = spawn(process.execPath, [...flags, '--input-type=module', '--eval', holder, options], {
     cwd: import.meta.dirname,
     env: { ...process.env, ...limitedEnv(smallestLimitBytes(thread)) },
     stdio: ['ignore', 'pipe', 'inherit'],
