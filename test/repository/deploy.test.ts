@@ -165,7 +165,7 @@ test('disaster recovery restores to the peer URLs of the deployment guide', () =
 test.each([
   ['the first endpoint that can reach a quorum', 'b|c', { stdout: 'b\n', stderr: '' }],
   ['any endpoint without a quorum, and warns', 'none', { stdout: 'a\n', stderr: expect.stringMatching(/may lack/) }],
-])('backup.sh saves from %s', (_name, withQuorum, output) => {
+])('backup.sh saves from %s', needs('date'), (_name, withQuorum, output) => {
   const place = mkdtempSync(join(tmpdir(), 'kvd-backup-'));
   // A real partitioned member fails a read only after a timeout.
   const kvctl = `#!/bin/sh
