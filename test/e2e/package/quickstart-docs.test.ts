@@ -117,9 +117,11 @@ test('the one-host guide runs a service, and restores it', needs('date'), async 
   const page = read('docs/shared-directory.md');
   const [start, put, , backUp, restore] = blocks(page, 'sh');
   const project = new Project();
-  project.save('service.mjs', blocks(page, 'javascript')[0]!);
+  // The member's thread can serve kvctl before the program has installed its signal handlers.
+  project.save('service.mjs', `${blocks(page, 'javascript')[0]}console.log('started');`);
 
   const service = project.start(start!);
+  await service.says(/started/);
   await project.until(put!, 'OK');
   // The rehearsal can be repeated.
   await project.run(`${backUp}kvctl --data-dir data put hello lost\n${restore}${restore}`);
@@ -128,6 +130,7 @@ test('the one-host guide runs a service, and restores it', needs('date'), async 
 
   await project.run('mv data old; mv restored data');
   const restored = project.start(start!);
+  await restored.says(/started/);
   await project.until('kvctl --data-dir data get hello', 'world');
   restored.signal('SIGINT');
   expect(await restored.ended()).toMatchObject({ end: 0 });
