@@ -651,6 +651,7 @@ function enforceQuota(
       return defragmenter.freeSpace() || isCompacting;
     },
     withheldBytes: () => defragmenter.withheldBytes,
+    reclaimableBytes: () => defragmenter.reclaimableBytes,
     disarms: config.disarmNoSpace,
     timeoutMs: requestTimeoutMs(config),
   });

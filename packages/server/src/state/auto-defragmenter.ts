@@ -90,6 +90,11 @@ export class AutoDefragmenter {
     return withheldFraction * phase.freeBytes * Math.max(1 - progress, 0);
   }
 
+  /** The bytes that the running copy is expected to free. */
+  get reclaimableBytes(): number {
+    return this.#phase.at === 'copying' ? this.#phase.gapBytes : 0;
+  }
+
   /** Starts a run if one is due, or adjusts the current one. Cheap enough to call on every tick. */
   check(): void {
     const { live, quota } = this.#options;

@@ -14,6 +14,8 @@ const timeoutMs = 5_000;
 let clock: ManualClock;
 let inUseBytes: number;
 let stagedBytes: number;
+/** The effect of a running defragmentation. */
+let copy: { withheldBytes: number; reclaimableBytes: number };
 let alarms: MemberId[];
 let members: MemberId[];
 let compactions: number;
@@ -28,6 +30,7 @@ beforeEach(() => {
   clock = new ManualClock();
   inUseBytes = 0;
   stagedBytes = 0;
+  copy = { withheldBytes: 0, reclaimableBytes: 0 };
   alarms = [];
   members = [1n, 2n, 3n];
   compactions = 0;
@@ -69,6 +72,8 @@ function gate(disarms = true): SpaceGate {
       compactions += Number(hasHistory);
       return hasHistory;
     },
+    withheldBytes: () => copy.withheldBytes,
+    reclaimableBytes: () => copy.reclaimableBytes,
     disarms,
     timeoutMs,
   });
@@ -77,10 +82,11 @@ function gate(disarms = true): SpaceGate {
 /** Submits a write the way its queue does, and records its outcome. */
 function request(space: SpaceGate, name: string, cost = 10): void {
   const fail = (error: unknown): void => void outcomes.push(`${name}: ${(error as KvError).code}`);
+  const sinceMs = clock.nowMs();
   const attempt = (): void => {
     if (write.isDone) return;
-    if (space.admits(cost)) outcomes.push(`${name}: made`);
-    else space.wait(write, clock.nowMs());
+    if (space.admits(cost, undefined, sinceMs)) outcomes.push(`${name}: made`);
+    else space.wait(write, sinceMs);
   };
   const write = new Write(undefined, InternalRaftRequest.create(), { fail } as Reply<unknown>, cost, attempt);
   attempt();
@@ -211,6 +217,24 @@ test('waiting writes fail after the request timeout or when the gate stops', () 
   space.stop();
   request(space, 'third');
   expect(outcomes).toEqual(['first: noSpace', 'second: stopped', 'third: stopped']);
+});
+
+test.each([
+  ['the part of the quota that is not withheld', 900],
+  ['the whole quota', 1_040],
+])('when other members have used %s during a copy, admits the writes that will fit after it', (_used, usedBytes) => {
+  const space = gate();
+  inUseBytes = usedBytes;
+  copy = { withheldBytes: 150, reclaimableBytes: 400 };
+  request(space, 'small');
+  request(space, 'too large', 600);
+  clock.advance(timeoutMs - 1);
+  space.check();
+  expect(outcomes).toEqual([]);
+  clock.advance(1);
+  space.check();
+  expect(outcomes).toEqual(['small: made', 'too large: noSpace']);
+  expect(proposed).toEqual([]);
 });
 
 test('counts staged, uncommitted bytes against the quota', () => {

@@ -32,6 +32,8 @@ export interface SpaceGateOptions {
   readonly freeSpace: () => boolean;
   /** Returns the part of the quota that writes have to wait for, so that they do not outrun a defragmentation. */
   readonly withheldBytes?: () => number;
+  /** Returns the bytes that the running defragmentation will free. A write may use them once its wait has ended. */
+  readonly reclaimableBytes?: () => number;
   /** Whether the alarm is disarmed automatically. */
   readonly disarms: boolean;
   /** How long a request may wait for free space, in milliseconds. */
@@ -39,7 +41,7 @@ export interface SpaceGateOptions {
 }
 
 interface Wait {
-  readonly untilMs: number;
+  readonly sinceMs: number;
   /** All the writes that the same connection has queued. */
   readonly queued: Iterable<Write>;
 }
@@ -67,14 +69,15 @@ export class SpaceGate {
 
   /**
    * Whether a write of `cost` bytes currently fits in this member's quota, or is marked so that it
-   * cannot use any space. A member that is not serving rejects the write later.
+   * cannot use any space. A member that is not serving rejects the write later. A write that has
+   * waited for one timeout since `sinceMs` only needs to fit after the running defragmentation.
    */
-  admits(cost: number, id?: RequestId): boolean {
-    const { disarms, isServing, memberId, state, withheldBytes } = this.#options;
+  admits(cost: number, id?: RequestId, sinceMs?: number): boolean {
+    const { disarms, isServing, memberId, reclaimableBytes, state, withheldBytes } = this.#options;
     if (cost === 0 || id?.isOverQuota === true || !isServing()) return true;
-    return (
-      this.#fits(cost + (withheldBytes?.() ?? 0)) && (!disarms || !state().alarms.has(memberId, AlarmType.NOSPACE))
-    );
+    const isOverdue = sinceMs !== undefined && this.#isOverdue(sinceMs);
+    const fits = isOverdue ? this.#fits(cost, reclaimableBytes?.()) : this.#fits(cost + (withheldBytes?.() ?? 0));
+    return fits && (!disarms || !state().alarms.has(memberId, AlarmType.NOSPACE));
   }
 
   /**
@@ -83,18 +86,16 @@ export class SpaceGate {
    * next write, and then rejects this one and those in `queued` that do not fit either.
    */
   wait(write: Write, sinceMs: number, queued: Iterable<Write> = [write]): void {
-    const { clock, timeoutMs } = this.#options;
-    const untilMs = sinceMs + timeoutMs;
     write.isWaiting = true;
     if (this.#isStopped) write.resume(new KvError('stopped'));
-    else if (write.hasFoundNoSpace || untilMs <= clock.nowMs()) reject(write);
+    else if (write.hasFoundNoSpace || this.#hasTimedOut(write, sinceMs)) reject(write);
     // If other writes were already waiting, space is already being freed.
-    else if (this.#waiting.set(write, { untilMs, queued }).size === 1) this.check();
+    else if (this.#waiting.set(write, { sinceMs, queued }).size === 1) this.check();
   }
 
   /** Rechecks the alarm and the waiting requests. Called on every tick and after a compaction. */
   check(): void {
-    const { clock, isServing, freeSpace, memberId, state } = this.#options;
+    const { isServing, freeSpace, memberId, state } = this.#options;
     if (this.#isStopped || this.#isChangingAlarm || !isServing()) return;
     this.#freeSpaceForOthers();
     const over = this.#staleAlarm();
@@ -107,14 +108,14 @@ export class SpaceGate {
       return;
     }
     const isRaised = state().alarms.has(memberId, AlarmType.NOSPACE);
-    for (const write of this.#take((write) => write.isDone || this.admits(write.cost))) write.resume();
+    const admitted = this.#take((write, { sinceMs }) => write.isDone || this.admits(write.cost, undefined, sinceMs));
+    for (const write of admitted) write.resume();
     // The writes behind those may have raised the alarm.
     if (this.#isChangingAlarm) return;
     // Writes that wait only for withheld space are no reason to discard history.
     const lacksSpace = isRaised || [...this.#waiting.keys()].some(({ cost }) => !this.#fits(cost));
     if (!lacksSpace || freeSpace()) {
-      const nowMs = clock.nowMs();
-      this.#take((_write, { untilMs }) => untilMs <= nowMs).forEach(reject);
+      this.#take((write, { sinceMs }) => this.#hasTimedOut(write, sinceMs)).forEach(reject);
     } else if (isRaised) {
       this.#take().forEach(reject);
     } else {
@@ -141,8 +142,17 @@ export class SpaceGate {
     for (const write of this.#take()) write.resume(new KvError('stopped'));
   }
 
-  #fits(cost: number): boolean {
-    return this.#options.quota.allows(cost, this.#usedBytes());
+  /** Asks for admission again, because the wait may have ended since the caller asked. */
+  #hasTimedOut({ cost }: Write, sinceMs: number): boolean {
+    return this.#isOverdue(sinceMs) && !this.admits(cost, undefined, sinceMs);
+  }
+
+  #isOverdue(sinceMs: number): boolean {
+    return sinceMs + this.#options.timeoutMs <= this.#options.clock.nowMs();
+  }
+
+  #fits(cost: number, reclaimableBytes = 0): boolean {
+    return this.#options.quota.allows(cost, this.#usedBytes() - reclaimableBytes);
   }
 
   #usedBytes(): number {

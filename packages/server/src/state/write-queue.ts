@@ -162,8 +162,9 @@ class WriteQueue {
     for (;;) {
       const oldest = firstOf(this.#withoutSpace);
       if (oldest?.isWaiting === false) {
-        if (space.admits(oldest.cost, oldest.call?.requestId)) return this.#withoutSpace.shift();
-        space.wait(oldest, Math.max(oldest.heldSinceMs ?? clock.nowMs(), this.#delayedUntilMs), this);
+        const sinceMs = Math.max(oldest.heldSinceMs ?? clock.nowMs(), this.#delayedUntilMs);
+        if (space.admits(oldest.cost, oldest.call?.requestId, sinceMs)) return this.#withoutSpace.shift();
+        space.wait(oldest, sinceMs, this);
         continue;
       }
       const write = firstOf(this.#arrived);
