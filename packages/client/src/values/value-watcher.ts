@@ -28,7 +28,8 @@ export interface ValueWatchOptions extends Pick<WatchOptions, 'startRevision' | 
 
 /**
  * A running watch of decoded values. Read it with one `for await` loop; leaving the loop cancels
- * it. It ends under the same conditions as a {@link Watcher}.
+ * it. It ends under the same conditions as a {@link Watcher}. After an abort, it yields the remaining
+ * changes of the current revision, and then throws the signal's reason.
  */
 export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
   /** Resolves when the watch is established, so that no later change is missed. */
@@ -38,6 +39,8 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
   readonly #invalid: InvalidValues;
   readonly #signal: AbortSignal | undefined;
   #changes = new Fifo<ValueChange<Value>>();
+  /** Revision of the last change that the reader received. */
+  #revision = 0;
 
   /** @internal Use {@link Values.watch}. */
   constructor(
@@ -58,12 +61,7 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
   async next(): Promise<IteratorResult<ValueChange<Value>, undefined>> {
     for (;;) {
       const value = this.#changes.shift();
-      if (value !== undefined && this.#signal?.aborted) {
-        this.#changes = new Fifo();
-        this.cancel();
-        throw this.#signal.reason;
-      }
-      if (value !== undefined) return { done: false, value };
+      if (value !== undefined) return this.#deliver(value);
       const update = await this.#watcher.next();
       if (update.done === true) return update;
       if (update.value.kind === 'events') for (const event of update.value.events) this.#take(event);
@@ -88,6 +86,17 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
 
   [Symbol.asyncIterator](): this {
     return this;
+  }
+
+  /** An abort takes effect only between revisions, because a reader resumes after the last one that it saw. */
+  #deliver(value: ValueChange<Value>): IteratorResult<ValueChange<Value>, undefined> {
+    if (this.#signal?.aborted && value.revision !== this.#revision) {
+      this.#changes = new Fifo();
+      this.cancel();
+      throw this.#signal.reason;
+    }
+    this.#revision = value.revision;
+    return { done: false, value };
   }
 
   #take({ type, kv }: WatchEvent): void {

@@ -545,7 +545,7 @@ describe('follow with an asynchronous parse function', () => {
   });
 });
 
-test('an aborted scan or watch yields nothing more, but a canceled watch finishes its revision', async () => {
+test('an aborted scan yields nothing more, but an aborted or canceled watch finishes its revision', async () => {
   const { client, text } = setUp();
   const stop = new AbortController();
   const { signal } = stop;
@@ -557,7 +557,27 @@ test('an aborted scan or watch yields nothing more, but a canceled watch finishe
   stop.abort(new Error('enough'));
   canceled.cancel();
   await expect(scan.next()).rejects.toBe(signal.reason);
+  expect(await aborted.next()).toMatchObject({ value: { key: 'k/2' } });
   await expect(aborted.next()).rejects.toBe(signal.reason);
   expect(await canceled.next()).toMatchObject({ value: { key: 'k/2' } });
   expect(await canceled.next()).toEqual({ done: true, value: undefined });
+});
+
+test.for(['abort', 'cancel'])('only an abort skips the later revisions that a watch has buffered: %s', async (end) => {
+  const { client, text } = setUp();
+  const { header } = await client.kv.txn({ success: [op.put('k/1', ''), op.put('k/2', '')] });
+  await text.put('k/3', '');
+  const stop = new AbortController();
+  const watch = text.watch('k/', { startRevision: header.revision, signal: stop.signal });
+  const seen: unknown[] = [];
+  try {
+    for await (const { key } of watch) {
+      seen.push(key);
+      if (end === 'abort') stop.abort('enough');
+      else watch.cancel();
+    }
+  } catch (reason) {
+    seen.push(reason);
+  }
+  expect(seen).toEqual(['k/1', 'k/2', end === 'abort' ? 'enough' : 'k/3']);
 });
