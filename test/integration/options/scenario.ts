@@ -116,6 +116,7 @@ function seededSystem(effects: string[]): System {
     hostname: () => 'host',
     pid: 1,
     stackOf: (error) => error.stack,
+    observesGc: false,
     warn: (text) => effects.push(`warning ${text}`),
     throwUncaught: (error) => effects.push(`uncaught ${error}`),
   };

@@ -2,6 +2,7 @@
  * The Maintenance service: status, alarms, defragmentation, snapshots, hashes, leader transfer and
  * downgrades.
  */
+
 import { Readable } from 'node:stream';
 import {
   AlarmMember,
@@ -20,6 +21,7 @@ import {
 import { type CallOptions, parseCallOptions, parseLenientCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { type Id, idOf, requestOf } from '../common/check-options.ts';
+import { closeWhenDropped } from '../common/dropped-iterators.ts';
 
 const { alarm, defragment, downgrade, hashKV, moveLeader, snapshot, status } = maintenanceService.methods;
 
@@ -89,7 +91,7 @@ export class Maintenance {
    * preceding data.
    */
   snapshot(call?: CallOptions): AsyncGenerator<SnapshotResponse, void, undefined> {
-    return this.#caller.serverStream(snapshot, {}, call);
+    return closeWhenDropped(this.#caller.serverStream(snapshot, {}, call));
   }
 
   /**

@@ -18,6 +18,8 @@ export interface System {
   readonly pid: number;
   /** Returns the stack trace to store for `error`. Its frames depend on the host, so a simulation omits them. */
   stackOf(error: Error): string | undefined;
+  /** Whether the client may react to garbage collection. A simulation must not, because its seeds would not replay. */
+  readonly observesGc: boolean;
   /** Emits a process warning. */
   warn(text: string): void;
   /** Throws `error` where no caller can catch it. */
@@ -31,6 +33,7 @@ const nodeSystem: System = {
   hostname,
   pid,
   stackOf: (error) => error.stack,
+  observesGc: true,
   warn: (text) => emitWarning(escapeOutsideFrames(text), 'QuorateWarning'),
   throwUncaught: (error) =>
     nodeClock.soon(() => {

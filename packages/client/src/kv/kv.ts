@@ -14,6 +14,7 @@ import type { Caller } from '../calls/caller.ts';
 import { ConflictQueues } from '../calls/conflict-queues.ts';
 import { type Bytes, copyBytes } from '../common/bytes.ts';
 import { checkArgumentCount, checkNumber, requestOf, toInt64 } from '../common/check-options.ts';
+import { closeWhenDropped } from '../common/dropped-iterators.ts';
 import { eagerGenerator } from '../common/eager-generator.ts';
 import { streamRange } from './range-stream.ts';
 import {
@@ -92,7 +93,7 @@ export class Kv {
     return eagerGenerator(() => {
       const parsed = parseGetOptions(options);
       const request = parsedRangeRequest(copyBytes(key), parsed);
-      return streamRange(this.#caller, request, parseCallOptions(resolveCallOptions(parsed, call)));
+      return closeWhenDropped(streamRange(this.#caller, request, parseCallOptions(resolveCallOptions(parsed, call))));
     });
   }
 

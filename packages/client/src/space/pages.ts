@@ -84,14 +84,13 @@ export async function* pagesOf(
 ): AsyncGenerator<Page, void, undefined> {
   const cursor = new PageCursor(space, options, call);
   for (;;) {
-    const isHeld = cursor.revision > 0;
     const page = await cursor.next();
     if (!cursor.hasMore) return yield page;
-    const hold = holdRevision(space, { key: page.kvs.at(-1)!.key, revision: cursor.revision, isHeld }, call);
+    const hold = holdRevision(space, { key: options.span.key, revision: cursor.revision }, call);
     try {
       yield page;
     } finally {
-      hold.cancel();
+      hold.release();
     }
   }
 }

@@ -2,7 +2,6 @@
  * Reads any number of keys at one revision, in read-only transactions. The first transaction
  * determines the revision, and the others read at it. See docs/internals/typed-ranges.md.
  */
-import type { Timer } from '@quorate/base';
 import { type KeyValue, KvError, RangeRequest, RequestOp, type TxnResponse } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { valuesOnly } from '../calls/values-only.ts';
@@ -10,7 +9,7 @@ import { type Bytes, copyToBuffer } from '../common/bytes.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
 import { BuiltTransaction } from '../kv/txn.ts';
 import { isCompacted } from '../space/range-follower.ts';
-import { holdRevision } from '../space/revision-hold.ts';
+import { holdRevision, type RevisionHold } from '../space/revision-hold.ts';
 import type { Space } from '../space/space.ts';
 
 /** The default of `--max-txn-ops`. */
@@ -65,7 +64,7 @@ export class MultiKeyReader {
     const values: (Value | undefined)[] = [];
     let batchKeys = this.#txnOpsMax;
     let revision = 0;
-    let hold: Timer | undefined;
+    let hold: RevisionHold | undefined;
     try {
       while (values.length < keys.length) {
         const batches = batchesOf(keys, values.length, batchKeys, revision === 0 ? 1 : inFlightMax);
@@ -86,11 +85,11 @@ export class MultiKeyReader {
         }
         if (revision > 0 || values.length === keys.length) continue;
         revision = txns[0]!.header!.revision;
-        hold = holdRevision(this.#space, { key: keys[0]!, revision, isHeld: false }, options);
+        hold = holdRevision(this.#space, { key: keys[0]!, revision }, options);
       }
       return values;
     } finally {
-      hold?.cancel();
+      hold?.release();
     }
   }
 

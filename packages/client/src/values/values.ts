@@ -375,7 +375,8 @@ export class Values<Base> {
 
   /**
    * Iterates over the keys under `prefix` in key order. It reads them in pages at one revision, so
-   * the range can be of any size.
+   * the range can be of any size. An unfinished iterator delays the compaction of that revision
+   * until it is closed or garbage collected.
    */
   scan<Value extends Base = Base>(
     prefix: Bytes,
@@ -401,7 +402,8 @@ export class Values<Base> {
   }
 
   /**
-   * Iterates over the keys under `prefix` as one Map per page, all at one revision.
+   * Iterates over the keys under `prefix` as one Map per page, all at one revision. Like
+   * {@link scan}, an unfinished iterator delays the compaction of that revision.
    *
    * @example
    * ```ts

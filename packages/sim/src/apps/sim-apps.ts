@@ -81,6 +81,7 @@ function seededSystem({ scheduler, trace, output }: SimCluster, random: Random):
     hostname: () => 'simulator',
     pid: 1,
     stackOf: (error) => error.stack?.replace(/\n +at .*/g, ''),
+    observesGc: false,
     warn(text) {
       trace.add(`warning: ${text}`);
       output.check(text);
