@@ -1,7 +1,19 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { symlinkSync } from 'node:fs';
-import { chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, stat, symlink, writeFile } from 'node:fs/promises';
+import {
+  chmod,
+  chown,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  symlink,
+  writeFile,
+} from 'node:fs/promises';
 import { createServer, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
@@ -42,6 +54,18 @@ test('accepts a directory that other users can access, and reports it', async ()
   await mkdir(path);
   await chmod(path, 0o755);
   expect((await acquire(path)).isOpenToOthers).toBe(true);
+});
+
+test.each([
+  ['reports an open directory to root', () => 0, true],
+  ['reports an open directory to its owner', (owner: number) => owner, true],
+  ['does not report an open directory to a user who cannot change its mode', (owner: number) => owner + 1, false],
+])('%s', async (_name, userFor, isOpenToOthers) => {
+  if (process.geteuid?.() === 0) await chown(base, 1000, 1000);
+  await chmod(base, 0o2775);
+  const geteuid = vi.spyOn(process, 'geteuid').mockReturnValue(userFor((await stat(base)).uid));
+  onTestFinished(() => geteuid.mockRestore());
+  expect(await acquire(base)).toMatchObject({ isOpenToOthers });
 });
 
 test('gives up quickly on a shared directory that a contender has won', async () => {

@@ -77,7 +77,7 @@ export interface DataDir {
    * The directory that was locked, even if `path` later refers to another. Open until `release`.
    */
   readonly pinned: PinnedDirectory;
-  /** Whether the mode bits give other users access, which warrants a warning. */
+  /** Whether the mode bits give other users access and this process could change them, which warrants a warning. */
   readonly isOpenToOthers: boolean;
   /** Describes the processes that the lock cannot exclude on this file system, if any. */
   readonly unseen: string | undefined;
@@ -227,8 +227,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
     return {
       path: pinned.path,
       pinned,
-      // Windows has no mode bits, and the ones that Node.js reports are synthetic.
-      isOpenToOthers: platform() !== 'win32' && (stats.mode & 0o077) !== 0,
+      isOpenToOthers: (stats.mode & 0o077) !== 0 && canChangeMode(stats.uid),
       unseen: isHostWide ? await unseenOn(root) : 'members in other containers',
       watch: (listener) => watch.start(listener),
       release: () => {
@@ -240,6 +239,14 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
     await claimed.release();
     throw error;
   }
+}
+
+/** Only root and the owner can. A Kubernetes volume belongs to root, and `fsGroup` opens it to the pod's group. */
+function canChangeMode(ownerUid: number): boolean {
+  // Windows has no mode bits, and the ones that Node.js reports are synthetic.
+  if (platform() === 'win32') return false;
+  const uid = process.geteuid?.();
+  return uid === 0 || uid === ownerUid;
 }
 
 /** Polls the path of a pinned directory until it is stopped, or has reported a change. */
