@@ -1,5 +1,5 @@
-# A nightly backup of the cluster in statefulset.yaml, on a separate volume. If it fails, the job fails and no older backup is
-# deleted. With authentication, set KVCTL_USER=root:password from a secret.
+# A nightly backup of the cluster in statefulset.yaml, on a separate volume. If it fails, the job fails. With authentication, set
+# KVCTL_USER=root:password from a secret. See "Nightly backups" and "Restore a StatefulSet" in docs/backup.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -7,7 +7,8 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   resources:
-    requests: { storage: 20Gi }
+    # (KEEP_DAYS + 4) times the store's size, plus 10%. This fits a store at the default quota of 2 GiB.
+    requests: { storage: 75Gi }
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -27,14 +28,21 @@ spec:
             runAsUser: 1000
             runAsGroup: 1000
             fsGroup: 1000
+            seccompProfile: { type: RuntimeDefault }
           containers:
             - name: backup
               image: quorate
               imagePullPolicy: IfNotPresent
+              securityContext:
+                allowPrivilegeEscalation: false
+                capabilities: { drop: [ALL] }
               command: [kvd-backup, /backups]
               env:
                 - { name: KVCTL_ENDPOINTS, value: "http://kvd:2379" }
                 - { name: KEEP_DAYS, value: "30" }
+              # Without requests, the pod starves on a busy node, and is evicted first.
+              resources:
+                requests: { cpu: 250m, memory: 512Mi }
               volumeMounts:
                 - { name: backups, mountPath: /backups }
           volumes:

@@ -1,16 +1,57 @@
 #!/bin/sh
-# Saves a timestamped snapshot, tests it with a restore, and only then deletes those older than KEEP_DAYS (30).
+# Saves a snapshot, tests it with a restore, gives it a timestamped name, and then deletes those older than KEEP_DAYS (30).
 #
 #   KVCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379 deploy/backup.sh /var/backups/kvd
 #
-# Prefers the first endpoint that can reach a quorum. kvctl's environment variables apply, such as KVCTL_USER=root:password. The test
-# needs free space for one more copy of the data.
+# Prefers the first endpoint that can reach a quorum. kvctl's environment variables apply, such as KVCTL_USER=root:password.
+# If the volume is full, deletes the oldest snapshots early, but never the last tested one. See "Nightly backups" in docs/backup.md.
 set -eu
 directory=${1:?name the directory for backups}
 backup=$directory/kvd-$(date -u +%Y%m%d-%H%M%S).db
+untested=$directory/untested.db
 trial=$directory/trial
 endpoints=$(echo "${KVCTL_ENDPOINTS:-http://127.0.0.1:2379}" | tr , ' ')
-trap 'rm -rf "$trial"' EXIT
+
+main() {
+  lock
+  trap remove_temporary_files EXIT
+  if ! back_up; then
+    free_space || exit 1
+    back_up || exit 1
+  fi
+  echo "Snapshot tested and renamed to $backup"
+  # systemd passes a symbolic link, which find follows only with -H.
+  find -H "$directory" -name 'kvd-*.db' ! -name "${backup##*/}" -mtime +"${KEEP_DAYS:-30}" -exec rm {} +
+}
+
+# Locks the directory itself, which needs no free space and leaves nothing behind after a kill.
+lock() {
+  exec 9<"$directory"
+  # Only status 1 means a conflict. A host or file system without flock runs unlocked.
+  flock -n 9 2>/dev/null || [ $? != 1 ] || {
+    echo "Error: another backup is running in $directory" >&2
+    exit 1
+  }
+}
+
+remove_temporary_files() {
+  rm -rf "$trial" "$trial.restoring" "$untested.part" "$directory"/kvd-*.db.part
+}
+
+back_up() {
+  remove_temporary_files &&
+    save &&
+    kvctl snapshot restore "$untested" --data-dir "$trial" &&
+    kvctl verify --data-dir "$trial" &&
+    mv "$untested" "$backup"
+}
+
+save() {
+  for endpoint in $(current_endpoint) $endpoints; do
+    if KVCTL_ENDPOINTS=$endpoint kvctl snapshot save --overwrite "$untested"; then return; fi
+  done
+  return 1
+}
 
 # A partitioned member still serves snapshots, but no linearizable read. Unlike `endpoint health`, a read also succeeds during an alarm.
 current_endpoint() {
@@ -23,16 +64,59 @@ current_endpoint() {
   echo 'Warning: no endpoint served a linearizable read, so a snapshot may lack recent writes' >&2
 }
 
-save() {
-  for endpoint in $(current_endpoint) $endpoints; do
-    if KVCTL_ENDPOINTS=$endpoint kvctl snapshot save "$backup"; then return; fi
+# Deletes just enough snapshots for a backup to fit. Fails, and deletes none, if space is not the problem or that would not solve it.
+free_space() {
+  remove_temporary_files
+  store_kib=$(store_size_kib)
+  [ -n "$store_kib" ] || return 1
+  # The snapshot and its trial restore, each with a margin of 10%, and the trial's WAL.
+  missing_kib=$((store_kib * 22 / 10 + 16384 - $(df -Pk "$directory/" | awk 'NR == 2 { print $4 }')))
+  [ "$missing_kib" -gt 0 ] || return 1
+  selected=$(expendable_snapshots | first_totaling "$missing_kib") || {
+    echo "Error: a backup needs $missing_kib KiB more in $directory, and deleting older snapshots would not free that; enlarge the volume" >&2
+    return 1
+  }
+  printf '%s\n' "$selected" | while IFS= read -r file; do
+    echo "Warning: the volume is full, so deleting $file; enlarge the volume or lower KEEP_DAYS" >&2
+    rm "$file" || exit 1
   done
-  return 1
 }
 
-save
-rm -rf "$trial"
-kvctl snapshot restore "$backup" --data-dir "$trial"
-kvctl verify --data-dir "$trial"
-# systemd passes a symbolic link, which find follows only with -H.
-find -H "$directory" -name 'kvd-*.db' -mtime +"${KEEP_DAYS:-30}" -exec rm {} +
+# Prints the size of the largest member's data, or nothing if no member responds.
+store_size_kib() {
+  for endpoint in $endpoints; do KVCTL_ENDPOINTS=$endpoint kvctl endpoint status -w fields || true; done |
+    awk '$1 == "\"DBSizeInUse\"" && $3 > max { max = $3 } END { if (max) printf "%d\n", max / 1024 }'
+}
+
+# Lists the snapshots that may be deleted, in that order. It omits the newest one and, in case that is corrupt, the newest intact one.
+expendable_snapshots() {
+  newest=$(snapshots | head -n 1)
+  intact=$(snapshots | while IFS= read -r file; do
+    if kvctl snapshot status "$file" </dev/null >/dev/null; then
+      printf '%s\n' "$file"
+      break
+    fi
+  done)
+  if [ -e "$untested" ]; then printf '%s\n' "$untested"; fi
+  snapshots -r | while IFS= read -r file; do
+    if [ "$file" != "$newest" ] && [ "$file" != "$intact" ]; then printf '%s\n' "$file"; fi
+  done
+}
+
+# Lists the snapshots from newest to oldest, or in reverse with -r.
+snapshots() {
+  ls -dt "$@" "$directory"/kvd-*.db 2>/dev/null || true
+}
+
+# Copies file names from standard input until their sizes total $1 KiB, and fails if they never do.
+first_totaling() {
+  remaining_kib=$1
+  while IFS= read -r file; do
+    [ "$remaining_kib" -gt 0 ] || continue
+    printf '%s\n' "$file"
+    remaining_kib=$((remaining_kib - $(du -k "$file" | cut -f 1)))
+  done
+  [ "$remaining_kib" -le 0 ]
+}
+
+main

@@ -9,6 +9,9 @@
 # The volumes must be persistent. If a rollout is undone or superseded while a pod is down, Kubernetes deletes a second pod
 # without waiting for the first. Writes may then pause until one is back; with an emptyDir, the store could be lost.
 #
+# After scaling to zero, or deleting and reapplying this file, scale back to the previous number of replicas. Any claim may hold a
+# voter's data, so three pods may lack a quorum. Do not delete the claims of the other pods, or force a recovery.
+#
 # Any pod can also save a backup, without a client port:
 #
 #   backup=app-$(date +%Y%m%d-%H%M%S).db
@@ -81,6 +84,7 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        seccompProfile: { type: RuntimeDefault }
       # A preference, so that pods also run without zone labels, and while a zone is down. A volume stays in its zone, so
       # the storage class needs `volumeBindingMode: WaitForFirstConsumer`.
       topologySpreadConstraints:
@@ -102,6 +106,9 @@ spec:
           image: app
           # Otherwise Kubernetes pulls the image even if the node has it.
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
           env:
             - { name: REPLICAS, value: app-peers }
             - name: POD_NAME

@@ -1,5 +1,7 @@
-# Three members in Kubernetes. Clients in the cluster use http://kvd:2379. Build the image with deploy/Dockerfile, then load it into the
-# nodes, or push it to your registry and change its name below.
+# Three members in Kubernetes. Clients in the cluster use http://kvd:2379. Alternatively, they list the three pods:
+# kvd-0.kvd-members:2379, kvd-1.kvd-members:2379 and kvd-2.kvd-members:2379.
+#
+# Build the image with deploy/Dockerfile, then load it into the nodes, or push it to your registry and change its name below.
 #
 #   kubectl create secret generic kvd-peer --from-literal=secret="$(openssl rand -base64 32)"
 #   kubectl apply -f deploy/statefulset.yaml
@@ -65,6 +67,7 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        seccompProfile: { type: RuntimeDefault }
       # A preference, so that pods also run without zone labels, and while a zone is down. A volume stays in its zone, so
       # the storage class needs `volumeBindingMode: WaitForFirstConsumer`.
       topologySpreadConstraints:
@@ -86,6 +89,9 @@ spec:
           image: quorate
           # Otherwise Kubernetes pulls the image even if the node has it.
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
           env:
             - name: KVD_NAME
               valueFrom:

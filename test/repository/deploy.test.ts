@@ -3,7 +3,7 @@
  * settings against kvd's flag table.
  */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -17,6 +17,7 @@ import { HorizontalPodAutoscaler } from 'kubernetes-models/autoscaling/v2/Horizo
 import { CronJob } from 'kubernetes-models/batch/v1/CronJob';
 import { PodDisruptionBudget } from 'kubernetes-models/policy/v1/PodDisruptionBudget';
 import { PersistentVolumeClaim } from 'kubernetes-models/v1/PersistentVolumeClaim';
+import { Pod } from 'kubernetes-models/v1/Pod';
 import { Service } from 'kubernetes-models/v1/Service';
 import { flagNames } from 'kvctl';
 import { environmentName, flagTable } from 'kvd';
@@ -73,7 +74,7 @@ test('a locally built image is used without contacting a registry', () => {
   const { services } = parse(read('compose.yaml'), { merge: true });
   const policies = Object.values<{ pull_policy?: string }>(services).map((service) => service.pull_policy);
   expect(new Set(policies)).toEqual(new Set(['never']));
-  for (const name of ['statefulset.yaml', 'backup-cronjob.yaml']) {
+  for (const name of ['statefulset.yaml', 'backup-cronjob.yaml', 'volume-pod.yaml']) {
     expect(read(name)).toMatch(/image: quorate\n(.*#.*\n)? *imagePullPolicy: IfNotPresent\n/);
   }
 });
@@ -109,11 +110,53 @@ test.each([
   ['statefulset.yaml', ['Service', 'Service', 'PodDisruptionBudget', 'StatefulSet']],
   ['fleet.yaml', ['Service', 'PodDisruptionBudget', 'HorizontalPodAutoscaler', 'StatefulSet']],
   ['backup-cronjob.yaml', ['PersistentVolumeClaim', 'CronJob']],
+  ['volume-pod.yaml', ['Pod']],
 ])('every object in %s is valid for Kubernetes', (file, kinds) => {
-  const models = { CronJob, HorizontalPodAutoscaler, PersistentVolumeClaim, PodDisruptionBudget, Service, StatefulSet };
+  const models = {
+    CronJob,
+    HorizontalPodAutoscaler,
+    PersistentVolumeClaim,
+    Pod,
+    PodDisruptionBudget,
+    Service,
+    StatefulSet,
+  };
   const objects = parseAllDocuments(read(file)).map((document) => document.toJS());
   expect(objects.map(({ kind }) => kind)).toEqual(kinds);
   for (const object of objects) new models[object.kind as keyof typeof models](object).validate();
+});
+
+describe('pods', () => {
+  const manifests = readdirSync(directory).filter((name) => name.endsWith('.yaml') && /^apiVersion:/m.test(read(name)));
+  const podOf = (file: string) => {
+    const { spec } = parseAllDocuments(read(file)).at(-1)!.toJS();
+    return (spec.jobTemplate?.spec ?? spec).template?.spec ?? spec;
+  };
+  const [, overrides] = /--overrides='([^']+)'/.exec(read('../docs/fleet.md'))!;
+
+  test.each([...manifests.map((file) => [file, podOf(file)]), ['docs/fleet.md', JSON.parse(overrides!).spec]])(
+    '%s meets the restricted Pod Security Standard',
+    (_file, pod) => {
+      expect(pod.securityContext).toMatchObject({ runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } });
+      for (const { securityContext } of [...pod.containers, ...(pod.initContainers ?? [])]) {
+        expect(securityContext).toEqual({ allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } });
+      }
+      expect(JSON.stringify(pod)).not.toMatch(/"host(?:Path|Port|Network|PID|IPC)"/);
+    },
+  );
+
+  test.each(manifests)('%s requests CPU and memory', (file) => {
+    const requests = { cpu: expect.any(String), memory: expect.any(String) };
+    expect(podOf(file).containers).toMatchObject([{ resources: { requests } }]);
+  });
+
+  test("the backup claim fits the script's default retention at the default quota", () => {
+    const [, keepDays] = /KEEP_DAYS:-(\d+)/.exec(read('backup.sh'))!;
+    expect(podOf('backup-cronjob.yaml').containers[0].env).toContainEqual({ name: 'KEEP_DAYS', value: keepDays });
+    const { storage } = parseAllDocuments(read('backup-cronjob.yaml'))[0]!.toJS().spec.resources.requests;
+    const quotaGiB = 2;
+    expect(Number(storage.replace(/Gi$/, ''))).toBeGreaterThanOrEqual((Number(keepDays) + 4) * quotaGiB * 1.1);
+  });
 });
 
 test('Kubernetes does not restart a member that is waiting for a quorum', () => {
@@ -159,27 +202,6 @@ test('disaster recovery restores to the peer URLs of the deployment guide', () =
   const config = parse(read('etcd.conf.yml'));
   for (const flag of ['initial-cluster', 'initial-advertise-peer-urls']) {
     expect(page).toContain(`--${flag} ${config[flag]} `);
-  }
-});
-
-test.each([
-  ['the first endpoint that can reach a quorum', 'b|c', { stdout: 'b\n', stderr: '' }],
-  ['any endpoint without a quorum, and warns', 'none', { stdout: 'a\n', stderr: expect.stringMatching(/may lack/) }],
-])('backup.sh saves from %s', needs('date'), (_name, withQuorum, output) => {
-  const place = mkdtempSync(join(tmpdir(), 'kvd-backup-'));
-  // A real partitioned member fails a read only after a timeout.
-  const kvctl = `#!/bin/sh
-    case "$1 $2" in
-      get*) case $KVCTL_ENDPOINTS in ${withQuorum}) echo value;; *) exit 1;; esac;;
-      'snapshot save') echo "$KVCTL_ENDPOINTS";;
-    esac`;
-  try {
-    writeFileSync(join(place, 'kvctl'), kvctl, { mode: 0o755 });
-    const env = { PATH: `${place}:${process.env['PATH']}`, KVCTL_ENDPOINTS: 'a,b,c' };
-    const result = spawnSync('sh', [join(directory, 'backup.sh'), place], { env, encoding: 'utf8' });
-    expect(result).toMatchObject({ status: 0, ...output });
-  } finally {
-    rmSync(place, { recursive: true });
   }
 });
 

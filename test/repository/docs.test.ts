@@ -193,7 +193,7 @@ describe('names', () => {
       'watch',
     ];
     const ofFio = ['name', 'directory', 'rw', 'ioengine', 'fdatasync', 'bs', 'size'];
-    const ofKubectl = ['replicas', 'rm', 'restart', 'image', 'overrides'];
+    const ofKubectl = ['replicas', 'rm', 'restart', 'image', 'overrides', 'for', 'timeout', 'ignore-not-found'];
     const ofPm2 = ['no-pmx', 'kill-timeout', 'restart-delay'];
     const known = new Set([...ofKvd, ...ofOthers, ...ofTools, ...ofFio, ...ofKubectl, ...ofPm2]);
     const isFine = (found: string): boolean => known.has(found);

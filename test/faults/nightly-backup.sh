@@ -1,0 +1,35 @@
+#!/bin/bash
+# Kills deploy/backup.sh during its trial restore, and then fills its volume with snapshots that have not expired.
+# Expected: the next run succeeds, and keeps the last tested snapshot.
+. "${0%/*}/lib.bash"
+needs setsid flock
+one
+fill 1000000 4
+mkdir "$dir/bin" "$dir/backups"
+mount -t tmpfs -o size=48m tmpfs "$dir/backups" || skip "needs tmpfs"
+printf '#!/bin/sh\nexec node "%s/dist/bin/kvctl.cjs" "$@"\n' "$PWD" >"$dir/bin/kvctl"
+chmod +x "$dir/bin/kvctl"
+export PATH=$dir/bin:$PATH KVCTL_ENDPOINTS=$endpoints
+last=$dir/backups/kvd-last.db
+kvctl snapshot save "$last" >/dev/null || wrong "no snapshot"
+
+setsid sh deploy/backup.sh "$dir/backups" >/dev/null &
+job=$!
+until [ -e "$dir/backups/trial.restoring" ] || has_ended $job; do sleep .005; done
+kill -KILL -- -$job || wrong "the backup ended before its trial restore"
+wait $job
+# The lock is free once the script's children have exited too.
+flock "$dir/backups" true
+
+for days in $(seq 20); do
+	copy=$dir/backups/kvd-$days.db
+	cp "$last" "$copy" || { rm "$copy"; break; }
+	touch -d "$days days ago" "$copy"
+done
+sh deploy/backup.sh "$dir/backups" >"$dir/out" 2>&1 || wrong "the backup fails: $(tail -n 1 "$dir/out")"
+grep -q 'the volume is full' "$dir/out" || wrong "it does not warn"
+[ -e "$last" ] && [ -e "$dir/backups/kvd-1.db" ] || wrong "it deletes too much"
+kvctl snapshot status "$dir"/backups/kvd-*-*.db >/dev/null || wrong "there is no new snapshot"
+leftovers=$(ls "$dir/backups" | grep -v '^kvd-.*\.db$')
+[ -z "$leftovers" ] || wrong "it leaves" $leftovers
+right

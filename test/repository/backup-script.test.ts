@@ -1,0 +1,156 @@
+/**
+ * Tests which files deploy/backup.sh keeps and deletes, with scripts in place of kvctl and df.
+ * test/faults/nightly-backup.sh runs it with the real ones.
+ */
+import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { needs } from '@quorate/base/testing';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+
+const script = fileURLToPath(new URL('../../deploy/backup.sh', import.meta.url));
+
+/** The store and each snapshot take 1 MiB. A trial restore takes that, plus 16 MiB. */
+const kvctl = `#!/bin/sh
+  [ -z "$DOWN" ] || exit 1
+  step() { [ "$1" != "$KILL_AT" ] || { kill -KILL $PPID; exit 1; }; [ "$1" != "$FAIL_AT" ] || exit 1; }
+  needs_kib() { [ "$(df | awk 'NR == 2 { print $4 }')" -ge "$1" ] || exit 1; }
+  case "$1 $2" in
+    get*) eval "case $KVCTL_ENDPOINTS in \${WITH_QUORUM:-*}) ;; *) exit 1;; esac";;
+    'endpoint status') echo '"DBSizeInUse" : 1048576';;
+    'snapshot status') [ "$(head -c 7 "$3" | tr -cd a-z)" != corrupt ];;
+    'snapshot save')
+      for file; do :; done
+      needs_kib 1024
+      [ ! -e "$file.part" ] && head -c 1048576 /dev/urandom >"$file.part" && step save && mv "$file.part" "$file" &&
+        echo "from $KVCTL_ENDPOINTS";;
+    'snapshot restore')
+      needs_kib 17408
+      [ ! -e "$5" ] && mkdir "$5.restoring" && step restore && mv "$5.restoring" "$5";;
+    verify*) step verify;;
+  esac`;
+/** Reports a volume with space for the trial's 16 MiB, and for $COPIES snapshots. */
+const df = `#!/bin/sh
+  echo header
+  echo volume 0 0 $((16384 + (\${COPIES:-100} - $(find "$BACKUPS" -type f | wc -l)) * 1024 + 512))`;
+
+let root: string;
+let backups: string;
+beforeEach(() => {
+  root = mkdtempSync(join(tmpdir(), 'kvd-backup-'));
+  backups = join(root, 'my backups');
+  mkdirSync(backups);
+  for (const [name, text] of Object.entries({ kvctl, df })) writeFileSync(join(root, name), text, { mode: 0o755 });
+});
+afterEach(() => rmSync(root, { recursive: true }));
+
+function addSnapshots(agesInDays: readonly number[], { isCorrupt = false } = {}): void {
+  for (const days of agesInDays) {
+    const path = join(backups, `kvd-${days}d.db`);
+    // Random data takes its full size on a file system with compression too.
+    writeFileSync(path, randomBytes(2 ** 20).fill(isCorrupt ? 'corrupt' : 'healthy', 0, 7));
+    const time = Date.now() / 1000 - days * 86_400 - 60;
+    utimesSync(path, time, time);
+  }
+}
+
+function backUp(settings: Record<string, string> = {}, wrapper: readonly string[] = []): SpawnSyncReturns<string> {
+  const env = { PATH: `${root}:${process.env['PATH']}`, BACKUPS: backups, KVCTL_ENDPOINTS: 'a', ...settings };
+  const [program, ...args] = [...wrapper, 'sh', script, backups];
+  return spawnSync(program!, args, { env, encoding: 'utf8' });
+}
+
+/** Lists the directory, with `new` for a snapshot that the script has named. */
+const files = (): string[] =>
+  readdirSync(backups)
+    .map((name) => name.replace(/^kvd-\d{8}-\d{6}\.db$/, 'new').replace(/^kvd-(\d+d)\.db$/, '$1'))
+    .sort();
+
+describe('backup.sh', needs('date'), () => {
+  // A real partitioned member fails a read only after a timeout.
+  test.each([
+    ['the first endpoint that can reach a quorum', 'b|c', 'b', /^$/],
+    ['any endpoint without a quorum, and warns', 'none', 'a', /may lack/],
+  ])('saves from %s', (_name, WITH_QUORUM, source, warning) => {
+    const { status, stdout, stderr } = backUp({ KVCTL_ENDPOINTS: 'a,b,c', WITH_QUORUM });
+    expect([status, stdout.match(/^from .*/gm), stderr]).toEqual([
+      0,
+      [`from ${source}`],
+      expect.stringMatching(warning),
+    ]);
+  });
+
+  test.each(['save', 'restore', 'verify'])('recovers from a kill during %s', (KILL_AT) => {
+    addSnapshots([40]);
+    expect(backUp({ KILL_AT })).toMatchObject({ signal: 'SIGKILL' });
+    expect(files()).toContain('40d');
+    expect(files()).not.toContain('new');
+    expect([backUp().status, files()]).toEqual([0, ['new']]);
+  });
+
+  test('deletes the partial download of an earlier release', () => {
+    writeFileSync(join(backups, 'kvd-20270101-030000.db.part'), '');
+    expect([backUp().status, files()]).toEqual([0, ['new']]);
+  });
+
+  test.each(['restore', 'verify'])('keeps one untested snapshot, and all tested ones, while %s fails', (FAIL_AT) => {
+    addSnapshots([40, 50]);
+    for (let run = 0; run < 3; run++) expect(backUp({ FAIL_AT }).status).toBe(1);
+    expect(backUp({ DOWN: 'yes' }).status).toBe(1);
+    expect(files()).toEqual(['40d', '50d', 'untested.db']);
+  });
+
+  test('changes nothing while another backup is running', needs('flock'), () => {
+    mkdirSync(join(backups, 'trial.restoring'));
+    expect(backUp({}, ['flock', backups])).toMatchObject({
+      status: 1,
+      stderr: expect.stringMatching(/another backup/),
+    });
+    expect(files()).toEqual(['trial.restoring']);
+  });
+
+  test('runs on a file system that does not support flock', () => {
+    writeFileSync(join(root, 'flock'), '#!/bin/sh\nexit 71', { mode: 0o755 });
+    expect([backUp().status, files()]).toEqual([0, ['new']]);
+  });
+
+  test('deletes nothing early if the backup just fits', () => {
+    addSnapshots([1, 2, 3]);
+    expect([backUp({ COPIES: '5' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
+  });
+
+  describe('on a full volume', () => {
+    test('deletes only as many of the oldest snapshots as it must, and warns', () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      const { status, stderr } = backUp({ COPIES: '5' });
+      expect([status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
+      expect(stderr.match(/(?<=the volume is full.*kvd-)\dd/g)).toEqual(['5d', '4d']);
+    });
+
+    test('keeps the last tested snapshot through a long run of failures', () => {
+      addSnapshots([40, 50, 60]);
+      for (let run = 0; run < 4; run++) expect(backUp({ COPIES: '3', FAIL_AT: 'verify' }).status).toBe(1);
+      expect(files()).toEqual(['40d', 'untested.db']);
+    });
+
+    test('keeps the newest intact snapshot if later ones are corrupt', () => {
+      addSnapshots([40]);
+      addSnapshots([1, 2, 3], { isCorrupt: true });
+      expect([backUp({ COPIES: '4', FAIL_AT: 'verify' }).status, files()]).toEqual([1, ['1d', '40d', 'untested.db']]);
+    });
+
+    test('deletes nothing if the cluster is down', () => {
+      addSnapshots([40, 50, 60]);
+      expect([backUp({ COPIES: '3', DOWN: 'yes' }).status, files()]).toEqual([1, ['40d', '50d', '60d']]);
+    });
+
+    test('deletes nothing if the backup would still not fit', () => {
+      addSnapshots([40, 50]);
+      expect(backUp({ COPIES: '2' })).toMatchObject({ status: 1, stderr: expect.stringMatching(/would not free/) });
+      expect(files().filter((name) => name !== 'untested.db')).toEqual(['40d', '50d']);
+    });
+  });
+});
