@@ -4,6 +4,7 @@
  */
 import type { Timer } from '@quorate/base';
 import { fuzz, fuzzing } from '@quorate/base/testing';
+import { KvError } from '@quorate/client';
 import { quorateDriver } from '@quorate/recipes/unstorage';
 import fc from 'fast-check';
 import { createStorage, type Driver, type Storage, type StorageValue, snapshot } from 'unstorage';
@@ -86,6 +87,30 @@ test('reads of permanent and missing items take one request, and need no permiss
   expect(await Promise.all(reads)).toEqual([1, true, null, false]);
   const requests = unary.mock.calls.map(([{ request }, message]) => request.encode(request.create(message)));
   expect(requests.map((bytes) => Buffer.from(bytes).includes('~deadline'))).toEqual([false, false, false, false]);
+});
+
+test.for(['its own ttl', 'an earlier write', 'an earlier read'])(
+  'a read of an item with a TTL takes one request in a driver with %s',
+  async (cause) => {
+    const db = new TimedCluster().client();
+    const writer = createStorage({ driver: quorateDriver(db) });
+    await writer.setItem('a', 1, { ttl: 10 });
+    const other = createStorage({ driver: quorateDriver(db, cause === 'its own ttl' ? { ttl: 10 } : {}) });
+    if (cause === 'an earlier read') await other.getItem('a');
+    const reader = cause === 'an earlier write' ? writer : other;
+    const unary = vi.spyOn(db, 'unary');
+    expect([await reader.getItem('a'), await reader.hasItem('a')]).toEqual([1, true]);
+    expect(unary).toHaveBeenCalledTimes(2);
+  },
+);
+
+test('a driver with a ttl stops reading the deadlines of permanent items once that is denied', async () => {
+  const db = new TimedCluster().client();
+  const storage = createStorage({ driver: quorateDriver(db, { ttl: 10 }) });
+  await storage.setItem('a', 1, { ttl: 0 });
+  const txn = vi.spyOn(db.kv, 'txn').mockRejectedValue(new KvError('permissionDenied'));
+  expect([await storage.getItem('a'), await storage.getItem('a')]).toEqual([1, 1]);
+  expect(txn).toHaveBeenCalledOnce();
 });
 
 function storageOf(driver: (base: string) => Driver): Storage {

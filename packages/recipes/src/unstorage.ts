@@ -52,7 +52,7 @@ const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'numbe
 export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}): Driver {
   checkSpace('a driver', db);
   const parsed = parseStrictOptions('a driver', options, optionNames);
-  const items = new StoredItems(db, parsed.base ?? 'unstorage');
+  const items = new StoredItems(db, parsed.base ?? 'unstorage', Boolean(parsed.ttl));
   const disposed = new AbortController();
   // Batch writes may pass no options, and the others may include those of other drivers.
   const ttlOf = (item: TransactionOptions | undefined): number | undefined => {

@@ -19,20 +19,28 @@ export class StoredItems {
   readonly prefix: string;
   readonly #deadlinePrefix: string;
   readonly #db: ValueSpace;
+  /**
+   * Whether a read fetches an item together with its deadline, which saves a request. Otherwise it
+   * fetches the item first, so that a permanent one needs no permission for deadlines.
+   */
+  #expectsDeadlines: boolean;
 
-  constructor(db: ValueSpace, base: string) {
+  constructor(db: ValueSpace, base: string, expectsDeadlines: boolean) {
     this.prefix = `${base}/`;
     this.#deadlinePrefix = base + deadlineSuffix;
     this.#db = db;
+    this.#expectsDeadlines = expectsDeadlines;
   }
 
   async get(key: string): Promise<Buffer | undefined> {
+    if (this.#expectsDeadlines) return (await this.#read(key, false))?.value;
     const [item] = (await this.#db.kv.get(this.prefix + key, undefined, valuesOnly())).kvs;
     // Only an item with a lease can have a deadline.
     return (item?.lease ? await this.#read(key, false) : item)?.value;
   }
 
   async has(key: string): Promise<boolean> {
+    if (this.#expectsDeadlines) return (await this.#read(key, true)) !== undefined;
     const item = this.prefix + key;
     // A read without the value need not return the lease, so a comparison checks it.
     const ifNoLease = { compare: [compare.lease(item, '=', 0n)], success: [op.get(item, { keysOnly: true })] };
@@ -72,6 +80,7 @@ export class StoredItems {
       const putItem = op.put(this.prefix + key, value, { lease });
       try {
         await kv.txn({ success: [putItem, op.put(this.#deadlinePrefix + key, `${deadlineMs}`, { lease })] });
+        this.#expectsDeadlines = true;
       } catch (error) {
         if (!isDenied(error)) throw error;
         await kv.txn({ success: [putItem] });
@@ -127,9 +136,11 @@ export class StoredItems {
     try {
       const { responses } = await kv.txn({ success }, valuesOnly());
       const [item, deadline] = responses.map(({ responseRange }) => responseRange!.kvs[0]);
+      if (deadline !== undefined) this.#expectsDeadlines = true;
       return item && this.#isLive(item, deadline) ? item : undefined;
     } catch (error) {
       if (!isDenied(error)) throw error;
+      this.#expectsDeadlines = false;
       const [item] = (await kv.get(this.prefix + key, { keysOnly }, valuesOnly())).kvs;
       if (item?.lease) this.#warnOfPermission();
       return item;
