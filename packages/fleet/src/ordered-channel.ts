@@ -48,7 +48,7 @@ export class OrderedChannel extends MovableChannel {
     try {
       return await super.unary(path, request, attempt);
     } finally {
-      this.#order.ended();
+      this.#order.ended(write);
     }
   }
 }

@@ -299,13 +299,13 @@ export class Calls implements Caller {
           if (!this.#failed(call, failure)) throw this.#errorOf(failure);
         } finally {
           call.flight?.end();
-          order?.ended();
+          order?.ended(call);
         }
         call.flight = undefined;
       }
     } catch (error) {
       this.#orderOf(call)?.leave(call);
-      if (isTimeout(error)) this.#pool.orderOf(call.only)?.release();
+      if (isTimeout(error) || (!call.isRead && call.signal?.aborted === true)) this.#pool.orderOf(call.only)?.release();
       let reported = call.write?.errorOf(error) ?? error;
       // A write that a long takeover interrupted fails like the calls that waited with it.
       if (this.#embedded !== undefined && isLostInFlight(reported) && error instanceof RpcError && !error.sent)

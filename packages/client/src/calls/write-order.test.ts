@@ -40,6 +40,34 @@ test('a call that times out ends the wait for a dead connection', async () => {
   expect(arrived()).toBe('03');
 });
 
+test.each(['timeout', 'abort'])('one lost write fails only the first of the later ones, by %s', async (limit) => {
+  const { clock, first, put } = await setup();
+  const limited = (): CallOptions => {
+    const abort = new AbortController();
+    clock.after(2_000, () => abort.abort());
+    return limit === 'abort' ? { signal: abort.signal } : { timeoutMs: 2_500 };
+  };
+  first.stall();
+  void put(1);
+  await clock.run(2_500);
+  const outcomes = [];
+  for (let n = 2; n < 6; n++) outcomes.push((await clock.outcome(put(n, limited()))).status);
+  expect(outcomes.slice(1)).toEqual(['fulfilled', 'fulfilled', 'fulfilled']);
+});
+
+test('the late end of a forgotten write does not end a later wait', async () => {
+  const { clock, connections, first, put, arrived } = await setup();
+  first.stall(9_000);
+  void put(1);
+  await clock.run(2_500);
+  await rejection(clock, put(2, { timeoutMs: 500 }));
+  connections[1]!.stall(12_000);
+  const older = put(3);
+  await clock.run(2_500);
+  await clock.settle(Promise.all([older, put(4)]));
+  expect(arrived()).toBe('0134');
+});
+
 test('waiting writes outlast the keepalive of a dead connection', async () => {
   const { clock, first, put, arrived } = await setup();
   first.stall();
@@ -49,17 +77,26 @@ test('waiting writes outlast the keepalive of a dead connection', async () => {
   expect(arrived()).toBe('012');
 });
 
-test('a waiting write fails when it is aborted, requires a leader, or its client is closed', async () => {
-  const { clock, client, faults, put, arrived } = await setup();
-  faults.set('a:1', 'leaderless');
-  void put(1);
-  await clock.run(2_500);
-  const abort = new AbortController();
-  clock.after(100, () => abort.abort('enough'));
-  expect(await rejection(clock, put(2, { signal: abort.signal }))).toBe('enough');
-  expect(await rejection(clock, put(3, { requireLeader: true, timeoutMs: 100 }))).toMatchObject({ code: 'noLeader' });
-  clock.after(100, () => client.close());
-  const closed = { reason: expect.any(ClosedError) };
-  expect(await clock.settle(Promise.allSettled([put(4), put(5)]))).toMatchObject([closed, closed]);
-  expect(arrived()).toBe('01');
-});
+test.each(['is aborted', 'requires a leader', 'has its client closed'])(
+  'a waiting write fails if it %s',
+  async (cause) => {
+    const { clock, client, faults, first, put, arrived } = await setup();
+    faults.set('a:1', 'leaderless');
+    void put(1);
+    await clock.run(100);
+    first.events.onClosed('the server is going away', undefined);
+    const abort = new AbortController();
+    clock.after(100, () => (cause === 'is aborted' ? abort.abort('enough') : client.close()));
+    const call = { signal: abort.signal, requireLeader: cause === 'requires a leader' };
+    const reason = {
+      'is aborted': 'enough',
+      'requires a leader': expect.objectContaining({ code: 'noLeader' }),
+      'has its client closed': expect.any(ClosedError),
+    }[cause];
+    expect(await clock.settle(Promise.allSettled([put(2, call), put(3, call)]))).toMatchObject([
+      { reason },
+      { reason },
+    ]);
+    expect(arrived()).toBe('01');
+  },
+);

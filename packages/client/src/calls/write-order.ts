@@ -22,7 +22,8 @@ export class WriteOrder {
   readonly #clock: Clock;
   /** The writes that have not been sent. It has no limit, because their callers hold their memory anyway. */
   readonly #waiters = new LinkedMap<OrderedWrite, Waiter>();
-  #inFlight = 0;
+  /** The writes in flight, except those that {@link release} has forgotten. */
+  #inFlight = new Set<OrderedWrite>();
   /** Set while the writes in flight are on a previous connection, with its channel if that was replaced. */
   #draining: { readonly replaced: Channel | undefined } | undefined;
 
@@ -52,12 +53,12 @@ export class WriteOrder {
   admit(write: OrderedWrite): boolean {
     if (!this.#isNext(write)) return false;
     if (this.hasWaiters) this.leave(write);
-    this.#inFlight++;
+    this.#inFlight.add(write);
     return true;
   }
 
-  ended(): void {
-    if (--this.#inFlight === 0) this.release();
+  ended(write: OrderedWrite): void {
+    if (this.#inFlight.delete(write) && this.#inFlight.size === 0) this.release();
   }
 
   /** Resolves when it is the turn of a write that has joined, or when its limits end the wait. */
@@ -82,7 +83,7 @@ export class WriteOrder {
    * which would otherwise reject the writes that it has queued.
    */
   drain(replaced?: Channel): void {
-    if (this.#inFlight === 0 || this.isDraining) replaced?.close();
+    if (this.#inFlight.size === 0 || this.isDraining) replaced?.close();
     else this.#draining = { replaced };
   }
 
@@ -91,6 +92,7 @@ export class WriteOrder {
     if (this.#draining === undefined) return;
     this.#draining.replaced?.close();
     this.#draining = undefined;
+    this.#inFlight.clear();
     this.#waiters.first?.wake?.();
   }
 
