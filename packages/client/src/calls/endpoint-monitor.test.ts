@@ -144,7 +144,21 @@ test('a member that hears its leader but cannot reach it loses the watch of an i
   expect(cluster.endpointsOf('Watch')).toEqual(['a:1', 'b:1']);
 });
 
-test.each([501.5, 1_500, 30_000])('nothing moves or reconnects during an election of %d ms', async (durationMs) => {
+test('a client of two balancers redials if both connections lead to an isolated member', async () => {
+  const cluster = new FaultyCluster(['x:1', 'y:1']);
+  const { clock, client, faults, balancers } = cluster;
+  for (const endpoint of client.endpoints) balancers.set(endpoint, () => (faults.size === 0 ? 'a:1' : 'b:1'));
+  await cluster.connect();
+  faults.set('a:1', 'leaderless');
+  for (let i = 0; i < 20; i++, await clock.run(1_000)) void client.kv.get('k').catch(() => {});
+  expect(cluster.endpointsOf('Range').slice(-3)).toContain('b:1');
+});
+
+test.each([
+  [501.5, 0],
+  [1_500, 0],
+  [30_000, 10],
+])('nothing moves during an election of %d ms, which causes at most %d redials', async (durationMs, redialsMax) => {
   const cluster = await connected();
   const { clock, client, faults, connections } = cluster;
   for (const endpoint of all) faults.set(endpoint, 'leaderless');
@@ -154,7 +168,7 @@ test.each([501.5, 1_500, 30_000])('nothing moves or reconnects during an electio
   await clock.settle(Promise.all([client.kv.get('k', {}, call), client.kv.put('k', 'v', {}, call)]));
   await clock.run(5_000);
   expect(['Watch', 'Range', 'Put'].flatMap((method) => cluster.endpointsOf(method))).toEqual(all);
-  expect(connections).toHaveLength(3);
+  expect(connections.length).toBeLessThanOrEqual(3 + redialsMax);
 });
 
 test.each([

@@ -44,6 +44,7 @@ const routineIntervalMs = 3_000;
 const routineProbesPerRead = 5;
 /** An interrupted Lock loses its place in the queue, so it waits out this many checks of a member that may only be slow. */
 const parkedStalledChecksMax = 3;
+const checksPerRedial = 7;
 const probeTimeoutMinMs = 2_000;
 const probeTimeoutMaxMs = 10_000;
 const credentialCodes: readonly unknown[] = ['invalidAuthToken', 'authOldRevision', 'userEmpty'];
@@ -57,6 +58,8 @@ export class EndpointMonitor {
   readonly #probes = new Set<AbortController>();
   #timer: Timer | undefined;
   #isClosed = false;
+  /** Number of consecutive checks that found no member with a leader. */
+  #fruitlessChecks = 0;
 
   constructor(pool: MonitoredPool, slots: readonly Slot[], options: MonitorOptions) {
     this.#pool = pool;
@@ -132,7 +135,11 @@ export class EndpointMonitor {
     slot.hasFailedCall = false;
     let health = await probe(slot);
     // The second probe rules out that an election has ended in between.
+    const isLeaderless = health === 'leaderless';
     if (isFault(health)) health = (await this.#hasAlternative(slot)) ? await probe(slot) : 'unknown';
+    // Behind a balancer, a new connection may reach another member.
+    if (!isLeaderless || health !== 'unknown') this.#fruitlessChecks = 0;
+    else if (++this.#fruitlessChecks % checksPerRedial === 0) this.#pool.unresponsive(slot);
     slot.checkedMs = beganMs;
     slot.stalledChecks = health === 'stalled' ? slot.stalledChecks + 1 : 0;
     // A new connection says nothing about its member.

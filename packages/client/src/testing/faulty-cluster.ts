@@ -32,6 +32,8 @@ export class FaultyCluster {
   readonly clock: VirtualClock = new VirtualClock();
   readonly client: Client;
   readonly faults: Map<string, MemberFault> = new Map();
+  /** Endpoints that are balancers, each with a function that picks the member of a new connection. */
+  readonly balancers: Map<string, () => string> = new Map();
   readonly connections: FaultyConnection[] = [];
   /** The requests that reached a member, in order. */
   readonly requests: { readonly endpoint: string; readonly method: string; readonly bytes: Buffer }[] = [];
@@ -74,7 +76,7 @@ export class FaultyConnection implements ChannelConnection {
 
   constructor(cluster: FaultyCluster, endpoint: string, events: ConnectionEvents) {
     this.#cluster = cluster;
-    this.#endpoint = endpoint;
+    this.#endpoint = cluster.balancers.get(endpoint)?.() ?? endpoint;
     this.events = events;
     cluster.connections.push(this);
     this.#deliver(events.onReady);
