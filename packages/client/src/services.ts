@@ -8,7 +8,7 @@ import { saveSnapshot } from './admin/snapshot-file.ts';
 import { type CallOptions, parseCallOptions } from './calls/call-options.ts';
 import type { Caller } from './calls/caller.ts';
 import { callerAccess } from './calls/caller-access.ts';
-import { embeddedEndpoint } from './calls/calls.ts';
+import { embeddedEndpoint } from './calls/embedded-pool.ts';
 import { PrefixingCaller, scopeOf } from './calls/prefixing-caller.ts';
 import { type Stubs, stubsOf } from './calls/stubs.ts';
 import { type Bytes, toBuffer } from './common/bytes.ts';

@@ -15,14 +15,9 @@ export class OrderedChannel extends MovableChannel {
     this.#order = new WriteOrder(clock);
   }
 
-  override moveTo(target: Channel): void {
-    if (target !== this.target) this.#order.drain();
-    super.moveTo(target);
-  }
-
   /** Undefined while writes must wait, because calls on this path would overtake them. */
   override get inProcess(): Channel['inProcess'] {
-    return this.#order.isDraining || this.#order.hasWaiters ? undefined : super.inProcess;
+    return this.#order.isDraining(this.target) || this.#order.hasWaiters ? undefined : super.inProcess;
   }
 
   override unary(path: string, request: Buffer, attempt: Attempt): Promise<Buffer> {
@@ -34,9 +29,10 @@ export class OrderedChannel extends MovableChannel {
     const deadlineMs = given.timeoutMs === undefined ? undefined : this.#clock.nowMs() + given.timeoutMs;
     const write = { deadlineMs, signal };
     let attempt = given;
-    while (!this.#order.admit(write)) {
+    let sent = this.#order.admit(write, this.target);
+    while (sent === undefined) {
       if (attempt === given) this.#order.join(write);
-      await this.#order.turn(write);
+      await this.#order.turn(write, this.target);
       const timeoutMs = deadlineMs === undefined ? undefined : deadlineMs - this.#clock.nowMs();
       if (signal?.aborted === true || (timeoutMs !== undefined && timeoutMs <= 0)) {
         this.#order.leave(write);
@@ -44,11 +40,12 @@ export class OrderedChannel extends MovableChannel {
         throw deadlineError({ endpoint: embeddedEndpoint, sent: false });
       }
       attempt = { timeoutMs, signal, metadata };
+      sent = this.#order.admit(write, this.target);
     }
     try {
       return await super.unary(path, request, attempt);
     } finally {
-      this.#order.ended(write);
+      this.#order.ended(sent);
     }
   }
 }

@@ -33,6 +33,8 @@ export interface ConnectOptions {
   readonly host: string;
   /** TCP port, or 0 for a Unix socket. */
   readonly port: number;
+  /** Rotates the addresses of a hostname by this many places, within each address family. Default: 0. */
+  readonly firstAddress?: number | undefined;
   /** Local address to bind to. By default, the operating system chooses one. */
   readonly localAddress?: string | undefined;
   /** Enables TLS. The default is plaintext. */
@@ -140,6 +142,8 @@ export interface RpcConnection {
    * that gives up on the address must start after it, or a slow name server would fail every attempt.
    */
   readonly pendingLookup?: Promise<void> | undefined;
+  /** Number of bytes received so far, if the connection counts them. */
+  readonly bytesRead?: number | undefined;
   /**
    * Opens a call of any type to `path`. If the connection is closed, the call fails asynchronously
    * with UNAVAILABLE. Calls beyond the server's concurrency limit are queued.

@@ -53,8 +53,11 @@ const noResponseCodes: readonly unknown[] = ['ETIMEOUT', 'ECANCELLED'];
 /** A resolver whose pending lookups can be canceled together. */
 export class HostNames {
   readonly #sources: NameSources;
+  readonly #firstAddress: number;
 
-  constructor(sources: Partial<NameSources> = {}) {
+  /** {@link lookup} rotates the addresses by `firstAddress` places. */
+  constructor(sources: Partial<NameSources> = {}, firstAddress = 0) {
+    this.#firstAddress = firstAddress;
     this.#sources = {
       resolver: sources.resolver ?? new Resolver({ timeout: queryTimeoutMs, tries: 2 }),
       // The files are small, and a reconnect must not wait for libuv's pool, which may be full.
@@ -67,7 +70,8 @@ export class HostNames {
   /** The `lookup` option for `net.connect`. */
   readonly lookup: LookupFunction = (name, { all, family }, callback) => {
     this.addresses(name).then(
-      (found) => {
+      (addresses) => {
+        const found = rotated(addresses, this.#firstAddress);
         const fit = found.filter(
           (one) => family === undefined || family === 0 || `${family}`.endsWith(`${one.family}`),
         );
@@ -167,6 +171,14 @@ export class HostNames {
   #textOf(path: string): Promise<string> {
     return this.#sources.readFile(path).catch(() => '');
   }
+}
+
+/** Rotates the addresses within each family, because the less preferred family may have no route. */
+function rotated(addresses: readonly HostAddress[], places: number): HostAddress[] {
+  return addresses.map((address) => {
+    const family = addresses.filter((other) => other.family === address.family);
+    return family[(family.indexOf(address) + places) % family.length]!;
+  });
 }
 
 function systemAddresses(name: string): Promise<readonly HostAddress[]> {

@@ -181,11 +181,11 @@ export const client: readonly Bug[] = [
       to: 'this.#take(id)?.turn.resolve();',
     },
   ]),
-  ...bugsIn('packages/client/src/calls/endpoint-pool.ts', 'packages/client/src/calls/endpoint-pool.test.ts', [
+  ...bugsIn('packages/client/src/calls/failover-pool.ts', 'packages/client/src/calls/endpoint-pool.test.ts', [
     {
       id: 'unresponsive-member-gets-calls',
       fault: 'Calls are still routed to an unresponsive member, and each one times out.',
-      from: 'if (now - (slot.pendingSinceMs ?? now) > this.#options.dialTimeoutMs) this.unresponsive(slot);',
+      from: 'if (isStalled && downUntilMs <= nowMs) this.stalled(connection);',
       to: '',
     },
   ]),
@@ -199,7 +199,7 @@ export const client: readonly Bug[] = [
     {
       id: 'write-overtakes-session',
       fault: 'A write without a request ID overtakes an earlier one that waits for its session.',
-      from: "if (call.mode === 'never') return slot.session.isOpening(slot.channel);",
+      from: "if (call.mode === 'never') return dialer.session.isOpening(channel);",
       to: "if (call.mode === 'never') return false;",
       test: contractTest,
     },

@@ -13,17 +13,18 @@ import { endedByMember } from '../common/errors.ts';
 import type { Attempt, AttemptListener } from '../transport/channel.ts';
 import type { CallOptions } from './call-options.ts';
 import { type RetryMode, reachMaxMs } from './call-retry.ts';
+import type { Connection, Departure } from './connection.ts';
+import type { Dialer } from './dialer.ts';
 import type { WaitLimits } from './endpoint-pool.ts';
 import type { Flight, FlightKind } from './flights.ts';
 import type { Credentials } from './login.ts';
 import type { RetriableWrite } from './retriable-write.ts';
-import type { Slot } from './slot.ts';
 
 /** Continues a call whose first attempt has failed. */
 export type Resume = (call: Call, failure: unknown) => Promise<unknown>;
 
 /** The state that the attempts of a call share. */
-export class Call implements WaitLimits, AttemptListener {
+export class Call implements WaitLimits, Departure, AttemptListener {
   readonly method: AnyMethod;
   readonly options: CallOptions;
   readonly deadlineMs: number | undefined;
@@ -35,7 +36,7 @@ export class Call implements WaitLimits, AttemptListener {
   isValuesOnly = false;
   discardsBytes = false;
   /** The endpoint that the caller chose, if any. */
-  only: Slot | undefined = undefined;
+  only: Dialer | undefined = undefined;
   /** Set for a write that may get a request ID. */
   write: RetriableWrite | undefined = undefined;
   /** True if an earlier attempt of a write may have taken effect. */
@@ -46,7 +47,7 @@ export class Call implements WaitLimits, AttemptListener {
   /** The number of the current attempt, from 1. The following fields describe that attempt. */
   attempt = 1;
   credentials: Credentials | undefined = undefined;
-  slot: Slot | undefined = undefined;
+  connection: Connection | undefined = undefined;
   sentMs: number;
   flight: Flight | undefined = undefined;
   /** The copy of {@link bytes} that carries a request ID. */
@@ -78,7 +79,7 @@ export class Call implements WaitLimits, AttemptListener {
 
   /** Returns the request ID of the attempt, if it is a write and its endpoint has a session. */
   takeId(): RequestId | undefined {
-    return this.write?.send(this.slot!.session!);
+    return this.write?.send(this.connection!.dialer.session!);
   }
 
   pathWith(id: RequestId | undefined): string {
@@ -100,7 +101,7 @@ export class Call implements WaitLimits, AttemptListener {
     this.write?.succeeded(this.sentMs);
     this.write?.end();
     // An earlier attempt may have left the request in the queue of a socket.
-    if (this.attempt > 1 || this.slot!.channel?.inProcess?.copiesRequests !== true) return;
+    if (this.attempt > 1 || this.connection!.channel.inProcess?.copiesRequests !== true) return;
     // A request that has waited is in the old generation, where it would stay until a full collection.
     discard(this.bytes);
     discard(this.identified);
@@ -114,25 +115,25 @@ export class Call implements WaitLimits, AttemptListener {
 /** Sends an attempt of a call, and converts the reply to the result. */
 export interface Exchange<Reply, Result> {
   send(call: Call, attempt: Attempt, id: RequestId | undefined): Promise<Reply>;
-  read(reply: Reply, codec: Codec<unknown>): Result;
+  read(reply: Reply, call: Call): Result;
 }
 
 export const unaryExchange: Exchange<Buffer, unknown> = {
   send(call, attempt, id) {
-    return call.slot!.channel!.unary(call.pathWith(id), call.requestWith(id), attempt);
+    return call.connection!.channel.unary(call.pathWith(id), call.requestWith(id), attempt);
   },
-  read: decodeResponse,
+  read: (reply, call) => call.decode(reply),
 };
 
 /** One request on a bidirectional stream, and its first response. */
 export const firstResponseExchange: Exchange<Buffer, unknown> = {
-  async send({ method, bytes, slot }, attempt) {
-    const stream = slot!.channel!.bidiStream(method.path, attempt);
+  async send({ method, bytes, connection }, attempt) {
+    const stream = connection!.channel.bidiStream(method.path, attempt);
     stream.send(bytes);
     for await (const reply of stream.responses) return reply;
-    throw endedByMember(slot!.endpoint.text);
+    throw endedByMember(connection!.dialer.endpoint.text);
   },
-  read: decodeResponse,
+  read: (reply, call) => call.decode(reply),
 };
 
 interface BegunStream {
@@ -140,13 +141,20 @@ interface BegunStream {
   readonly first: IteratorResult<Buffer>;
 }
 
-/** A server stream up to its first message, until which it can be retried on another endpoint. */
-export const streamExchange: Exchange<BegunStream, BegunStream> = {
-  async send({ method, bytes, slot }, attempt) {
-    const messages = slot!.channel!.serverStream(method.path, bytes, attempt)[Symbol.asyncIterator]();
+/**
+ * A server stream up to its first message, until which it can be retried on another endpoint. The
+ * caller takes over its flight.
+ */
+export const streamExchange: Exchange<BegunStream, BegunStream & { readonly flight: Flight | undefined }> = {
+  async send({ method, bytes, connection }, attempt) {
+    const messages = connection!.channel.serverStream(method.path, bytes, attempt)[Symbol.asyncIterator]();
     return { messages, first: await messages.next() };
   },
-  read: (begun) => begun,
+  read(begun, call) {
+    const { flight } = call;
+    call.flight = undefined;
+    return { ...begun, flight };
+  },
 };
 
 /** Decodes a response. A missing header gets default values, as other missing fields do. */

@@ -24,25 +24,25 @@ import { systemClock, systemRandom } from '../common/system.ts';
 import type { Limits } from '../common/time-limits.ts';
 import { callChannel, traceCall } from '../common/tracing.ts';
 import type { Attempt, Channel } from '../transport/channel.ts';
-import { parseEndpoint } from '../transport/endpoint.ts';
 import { defaultTransport } from '../transport/transport.ts';
 import { grpcBytesMax } from '../transport/transport-options.ts';
-import { BidiStreams, isConnectionLost } from './bidi.ts';
+import { adoptStream, isConnectionLost } from './bidi.ts';
 import { Call, type Exchange, firstResponseExchange, type Resume, streamExchange, unaryExchange } from './call.ts';
 import { type CallOptions, parseCallOptions } from './call-options.ts';
 import { isRead, isRejectedByLearner, isRetryable, isUnavailable, lacksQuorum, reachMaxMs } from './call-retry.ts';
 import type { BidiCall, Caller } from './caller.ts';
 import type { ClientOptions } from './client-options.ts';
 import { ConflictQueues } from './conflict-queues.ts';
-import { EndpointPool } from './endpoint-pool.ts';
+import type { Connection } from './connection.ts';
+import { EmbeddedPool } from './embedded-pool.ts';
+import type { EndpointPool } from './endpoint-pool.ts';
 import { explainOutage } from './explain-outage.ts';
-import type { Flight, FlightKind } from './flights.ts';
+import { FailoverPool } from './failover-pool.ts';
 import { type Authenticate, anonymous, type Credentials, Identity } from './login.ts';
 import { RetriableWrite } from './retriable-write.ts';
 import { SharedLeases } from './shared-leases.ts';
-import type { Slot } from './slot.ts';
 import { markOf, withoutMark, withValuesOnlyHeader } from './values-only.ts';
-import type { WriteOrder } from './write-order.ts';
+import { type SentWrites, WriteOrder } from './write-order.ts';
 import { type OpenSession, WriteSession } from './write-session.ts';
 
 /** Options of {@link Calls.embedded}. */
@@ -55,15 +55,10 @@ export interface EmbeddedOptions {
   readonly replica?: { readonly status: { readonly storeReplacedAtMs?: number } };
 }
 
-/** The name of an embedded handle's only endpoint. */
-export const embeddedEndpoint = 'embedded';
-
 /** Maximum attempts of a Client's call. Those of an embedded handle are limited only by time. */
 const attemptsMax = 100;
 /** Maximum time spent diagnosing a timeout. */
 const explainMaxMs = 250;
-/** An embedded handle's channel reconnects itself, and there is no other endpoint to try. */
-const embeddedDialTimeoutMs = 3_600_000;
 const { authenticate, userAdd } = services.auth.methods;
 const memberStatus = services.maintenance.methods.status;
 
@@ -79,7 +74,8 @@ export class Calls implements Caller {
   readonly #replica: EmbeddedOptions['replica'];
   readonly #pool: EndpointPool;
   readonly #identity: Identity;
-  readonly #streams: BidiStreams;
+  /** Set for a Client with one endpoint. */
+  readonly #order: WriteOrder | undefined;
   readonly #logger: ReturnType<typeof messageFirst> | undefined;
   readonly #timeoutMs: number | undefined;
   readonly #requestBytesMax: number;
@@ -88,9 +84,8 @@ export class Calls implements Caller {
 
   /** Creates the calls of an embedded handle, whose channel leads to its member. */
   static embedded(channel: Channel, options: EmbeddedOptions): Calls {
-    const { clock, random } = options;
-    const limits = { dialTimeoutMs: embeddedDialTimeoutMs, requestBytesMax: Number.POSITIVE_INFINITY };
-    return new Calls({ ...limits, clock, random, endpoints: [], transport: () => channel }, channel, options);
+    const settings = { clock: options.clock, endpoints: [], requestBytesMax: Number.POSITIVE_INFINITY };
+    return new Calls({ ...settings, transport: () => channel }, channel, options);
   }
 
   constructor(options: ClientOptions, embedded?: Channel, embedding?: EmbeddedOptions) {
@@ -104,29 +99,14 @@ export class Calls implements Caller {
     this.#logger = options.logger && messageFirst(options.logger);
     this.#timeoutMs = options.timeoutMs;
     this.#requestBytesMax = options.requestBytesMax ?? 2 * 1024 * 1024;
-    this.#pool = new EndpointPool({
-      endpoints:
-        embedded === undefined
-          ? options.endpoints.map(parseEndpoint)
-          : [{ text: embeddedEndpoint, host: '', port: 0, security: 'plain' }],
-      isEmbedded: embedded !== undefined,
-      open: options.transport ?? defaultTransport(options),
-      clock: this.clock,
-      credentials: () => this.#identity.credentials ?? anonymous,
-      random: options.random ?? systemRandom,
-      dialTimeoutMs: options.dialTimeoutMs ?? 2_000,
-      onFailure: (endpoint, error) =>
-        this.#logger?.debug('endpoint failed', { endpoint: endpoint.text, error: String(error) }),
-      onOutage: (endpoint, error) =>
-        this.#logger?.warn('no endpoint is reachable', { endpoint: endpoint.text, error: errorText(error) }),
-    });
+    this.#pool = embedded === undefined ? this.#failoverPool(options) : new EmbeddedPool(embedded, embedding!);
+    if (options.endpoints.length === 1) this.#order = new WriteOrder(this.clock);
     const logIn: Authenticate = (name, password, limits) => this.#authenticate(name, password, limits);
     this.#identity = new Identity(options, this.clock, logIn, embedded !== undefined);
-    this.#streams = new BidiStreams(this.#pool, this.#identity);
   }
 
   get endpoints(): readonly string[] {
-    return this.#pool.endpoints.map((endpoint) => endpoint.text);
+    return this.#pool.dialers.map(({ endpoint }) => endpoint.text);
   }
 
   get storeReplacedAtMs(): number {
@@ -163,10 +143,11 @@ export class Calls implements Caller {
     // The default timeout does not apply: only the stream's owner knows how long to wait.
     const call = this.#begin(method, options, Number.POSITIVE_INFINITY);
     const credentials = this.#identity.credentials ?? (await this.#logIn(call));
-    const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
-    call.slot = slot;
-    const stream = slot.channel!.bidiStream(method.path, this.#attempt(call, credentials));
-    return this.#streams.adopt(method, { slot, credentials, stream, flight: this.#track(call, 'stream') });
+    const connection = this.#pool.ready(call.only) ?? (await this.#acquire(call));
+    call.sentMs = this.clock.nowMs();
+    const stream = connection.channel.bidiStream(method.path, this.#attempt(call, credentials));
+    const flight = this.#pool.track(connection, 'stream', call)!;
+    return adoptStream(method, { pool: this.#pool, identity: this.#identity, connection, credentials, stream, flight });
   }
 
   /**
@@ -175,7 +156,22 @@ export class Calls implements Caller {
    */
   close(reason: () => unknown = () => new ClosedError()): void {
     this.#pool.close(reason);
-    this.#streams.close();
+    this.#order?.forgetOthers(undefined);
+  }
+
+  #failoverPool(options: ClientOptions): FailoverPool {
+    return new FailoverPool({
+      endpoints: options.endpoints,
+      open: options.transport ?? defaultTransport(options),
+      clock: this.clock,
+      credentials: () => this.#identity.credentials ?? anonymous,
+      random: options.random ?? systemRandom,
+      dialTimeoutMs: options.dialTimeoutMs ?? 2_000,
+      onFailure: (endpoint, error) =>
+        this.#logger?.debug('endpoint failed', { endpoint: endpoint.text, error: String(error) }),
+      onOutage: (endpoint, error) =>
+        this.#logger?.warn('no endpoint is reachable', { endpoint: endpoint.text, error: errorText(error) }),
+    });
   }
 
   // A separate method, because a closure would make every call allocate its scope.
@@ -207,10 +203,9 @@ export class Calls implements Caller {
     options: CallOptions,
   ): AsyncGenerator<Response, void, undefined> {
     const call = this.#start(method, request, options);
-    const { messages, first } = await this.#withRetries(call, streamExchange);
+    const { messages, first, flight } = await this.#withRetries(call, streamExchange);
     // A download needs no leader once it has begun, but a stream such as Observe does.
-    const flight = method.parks === true ? this.#track(call, 'parked') : undefined;
-    if (flight !== undefined) flight.call = call.flight?.call;
+    if (method.parks !== true) flight?.end();
     try {
       for (let next = first; next.done !== true; next = await messages.next()) yield method.response.decode(next.value);
     } catch (failure) {
@@ -225,9 +220,7 @@ export class Calls implements Caller {
   #begin(method: AnyMethod, given: CallOptions, defaultTimeoutMs: number | undefined): Call {
     const options = parseCallOptions(given);
     const call = new Call(method, options, options.timeoutMs ?? defaultTimeoutMs, this.clock.nowMs());
-    // For an embedded handle, every endpoint means its own member.
-    if (options.endpoint !== undefined && this.#embedded === undefined)
-      call.only = this.#pool.slotOf(parseEndpoint(options.endpoint));
+    if (options.endpoint !== undefined) call.only = this.#pool.pin(options.endpoint);
     options.signal?.throwIfAborted();
     return call;
   }
@@ -256,9 +249,9 @@ export class Calls implements Caller {
     const channel = this.#embedded?.inProcess;
     if (channel === undefined) return undefined;
     call.credentials = anonymous;
-    call.slot = this.#pool.ready(undefined, true);
+    call.connection = this.#pool.ready(undefined, true);
     // After a failure, the pool has to learn of the next success.
-    if (call.slot?.failures !== 0 || this.#needsSession(call)) return undefined;
+    if (call.connection?.dialer.failures !== 0 || this.#needsSession(call)) return undefined;
     call.resume = this.#resume;
     const id = call.takeId();
     return channel.call(call.pathWith(id), call.requestWith(id), this.#attempt(call, anonymous), call);
@@ -278,34 +271,40 @@ export class Calls implements Caller {
     try {
       for (; ; call.attempt++) {
         const first = call.attempt === 1 ? sent : undefined;
-        const order = this.#orderOf(call);
+        let ordered: SentWrites | undefined;
         if (first === undefined) {
           call.credentials = this.#credentialsOf(call) ?? (await this.#logIn(call));
+          const order = this.#orderOf(call);
           const ready = order?.hasWaiters === true ? undefined : this.#pool.ready(call.only, call.attempt === 1);
-          call.slot = ready ?? (await this.#acquire(call, order));
-          while (order?.admit(call) === false) call.slot = await this.#awaitTurn(call, order);
+          let connection = ready ?? (await this.#acquire(call, order));
+          // Nothing may be awaited between the admission of a write and its send or its wait for a session.
+          while (order !== undefined && ordered === undefined) {
+            ordered = order.admit(call, orderTargetOf(connection));
+            if (ordered === undefined) connection = await this.#awaitTurn(call, order, connection);
+          }
+          call.connection = connection;
           call.sentMs = this.clock.nowMs();
+          call.flight = this.#pool.track(connection, 'final', call);
         }
         try {
           if (first === undefined && this.#needsSession(call)) await this.#openSession(call);
           const reply = await (first ?? this.#send(call, exchange));
-          this.#pool.succeeded(call.slot!);
+          this.#pool.succeeded(call.connection!);
           this.#identity.accepted(call.credentials!);
           call.succeeded();
-          return exchange.read(reply, call.method.response);
+          return exchange.read(reply, call);
         } catch (error) {
           const failure = call.flight?.reason ?? error;
           if (isTimeout(failure)) throw await this.#timedOut(call, failure as RpcError);
           if (!this.#failed(call, failure)) throw this.#errorOf(failure);
         } finally {
           call.flight?.end();
-          order?.ended(call);
+          if (ordered !== undefined) this.#order!.ended(ordered);
         }
         call.flight = undefined;
       }
     } catch (error) {
-      this.#orderOf(call)?.leave(call);
-      if (isTimeout(error) || (!call.isRead && call.signal?.aborted === true)) this.#pool.orderOf(call.only)?.release();
+      this.#leaveOrder(call, error);
       let reported = call.write?.errorOf(error) ?? error;
       // A write that a long takeover interrupted fails like the calls that waited with it.
       if (this.#embedded !== undefined && isLostInFlight(reported) && error instanceof RpcError && !error.sent)
@@ -317,46 +316,51 @@ export class Calls implements Caller {
 
   #send<Reply>(call: Call, exchange: Exchange<Reply, unknown>): Promise<Reply> {
     const id = call.takeId();
-    call.flight = this.#track(call, call.flightKind);
+    if (call.flight !== undefined) call.flight.kind = call.flightKind;
     return exchange.send(call, this.#attempt(call, call.credentials!), id);
-  }
-
-  /** Lets the pool monitor an attempt, unless the call has no other endpoint to go to. */
-  #track({ only, slot, sentMs }: Call, kind: FlightKind): Flight | undefined {
-    if (only !== undefined) return undefined;
-    return this.#pool.monitorOf(slot!)?.track(slot!, kind, sentMs);
   }
 
   /** Returns the order that the attempt has to keep, if any. */
   #orderOf({ only, attempt, isRead, method }: Call): WriteOrder | undefined {
-    const order = attempt === 1 && !isRead ? this.#pool.orderOf(only) : undefined;
-    return order !== undefined && identifiedMethods.has(method.path) ? order : undefined;
+    if (this.#order === undefined || attempt > 1 || isRead || !identifiedMethods.has(method.path)) return undefined;
+    return only === undefined || only === this.#pool.dialers[0] ? this.#order : undefined;
   }
 
   /** Waits for the earlier writes, and then for a connection. */
-  async #awaitTurn(call: Call, order: WriteOrder): Promise<Slot> {
+  async #awaitTurn(call: Call, order: WriteOrder, connection: Connection): Promise<Connection> {
     const beganMs = this.clock.nowMs();
+    const target = orderTargetOf(connection);
     order.join(call);
     // The earlier writes may be waiting for a leader, which this one must not do.
-    if (order.isDraining && call.options.requireLeader === true) await this.#requireLeader(call);
-    await order.turn(call);
+    if (order.isDraining(target) && call.options.requireLeader === true) await this.#requireLeader(call, connection);
+    await order.turn(call, target);
     if (call.reachByMs !== undefined) call.reachByMs += this.clock.nowMs() - beganMs;
     return this.#acquire(call);
   }
 
-  async #requireLeader(call: Call): Promise<void> {
+  async #requireLeader(call: Call, { channel }: Connection): Promise<void> {
     try {
-      await call.slot!.channel!.unary(services.health.methods.check.path, emptyBytes, this.#attempt(call, anonymous));
+      await channel.unary(services.health.methods.check.path, emptyBytes, this.#attempt(call, anonymous));
     } catch (failure) {
       if (kvCodeOf(failure) === 'noLeader' && call.mode !== 'always') throw publicError(failure);
     }
   }
 
+  /** Handles a call that has failed. Once a caller has given up, later writes stop waiting for a lost one. */
+  #leaveOrder(call: Call, error: unknown): void {
+    if (this.#order === undefined) return;
+    const { connection } = this.#pool.dialers[0]!;
+    if (this.#orderOf(call) !== undefined) this.#order.leave(call);
+    if (connection === undefined || (call.only ?? connection.dialer) !== connection.dialer) return;
+    if (isTimeout(error) || (!call.isRead && call.signal?.aborted === true))
+      this.#order.forgetOthers(orderTargetOf(connection));
+  }
+
   /** Records a failed attempt. Returns true if the call is to be retried. */
   #failed(call: Call, failure: unknown): boolean {
-    const slot = call.slot!;
-    if (isErrorResponse(failure)) this.#pool.succeeded(slot);
-    if (lacksQuorum(failure)) this.#pool.monitorOf(slot)?.callFailed(slot);
+    const connection = call.connection!;
+    if (isErrorResponse(failure)) this.#pool.succeeded(connection);
+    if (lacksQuorum(failure)) this.#pool.doubt(connection);
     const mayLogIn = call.attempt < attemptsMax && !isInvalidUserName(call, failure);
     if (mayLogIn && this.#identity.isStale(call.credentials!, failure)) return true;
     const nowMs = this.clock.nowMs();
@@ -372,15 +376,15 @@ export class Calls implements Caller {
     const verdict = call.write?.failed(failure, nowMs < (call.reachByMs ?? Number.POSITIVE_INFINITY));
     if (verdict === 'resend') return true;
     const isLast = call.attempt >= attemptsMax && !call.isUnbounded && !isEmbedded;
-    const needsVoter = this.#pool.endpoints.length > 1 && call.mode !== 'never' && isRejectedByLearner(failure);
+    const needsVoter = this.#pool.dialers.length > 1 && call.mode !== 'never' && isRejectedByLearner(failure);
     const mayRetry = verdict === undefined ? isRetryable(failure, call) : verdict === 'retry';
     if (isLast || !(needsVoter || mayRetry)) return false;
     const isUnsent = call.write?.isSent === false || (failure instanceof RpcError && !failure.sent);
     call.wasSent ||= !call.isRead && !needsVoter && !isUnsent;
-    this.#pool.failed(slot, failure);
+    this.#pool.failed(connection, failure);
     this.#logger?.debug('retrying a call', {
       path: call.method.path,
-      endpoint: slot.endpoint.text,
+      endpoint: connection.dialer.endpoint.text,
       attempt: call.attempt,
     });
     return true;
@@ -397,30 +401,31 @@ export class Calls implements Caller {
 
   /** Prepares the request ID of a write. Returns true if it has to wait for a write session. */
   #needsSession(call: Call): boolean {
-    const slot = call.slot!;
-    if (call.isRead || slot.channel!.carriesAnyPath !== true || !identifiedMethods.has(call.method.path)) return false;
-    slot.session ??= new WriteSession(this.clock, slot.endpoint.text);
+    const { channel, dialer } = call.connection!;
+    if (call.isRead || channel.carriesAnyPath !== true || !identifiedMethods.has(call.method.path)) return false;
+    dialer.session ??= new WriteSession(this.clock, dialer.endpoint.text);
     // A write without a request ID must not overtake earlier ones that wait for the session.
-    if (call.mode === 'never') return slot.session.isOpening(slot.channel);
+    if (call.mode === 'never') return dialer.session.isOpening(channel);
     call.write ??= new RetriableWrite(call.options);
-    return call.write.begin(slot.session, call.sentMs);
+    return call.write.begin(dialer.session, call.sentMs);
   }
 
   #openSession(call: Call): Promise<void> {
-    const { channel, session } = call.slot!;
+    const { channel, dialer } = call.connection!;
     const attempt = this.#attempt(call, call.credentials!);
     const isStale = (failure: unknown): boolean => this.#identity.isStale(call.credentials!, failure);
-    return session!.open(channel, call.write && this.#sessionOpener(call, attempt), attempt, isStale);
+    return dialer.session!.open(channel, call.write && this.#sessionOpener(call, attempt), attempt, isStale);
   }
 
   /** The request has its own flight, because it can outlive the write that began it. */
   #sessionOpener(call: Call, { metadata }: Attempt): OpenSession {
     const { path, response } = openSessionMethod;
+    const connection = call.connection!;
     return async (signal) => {
-      const flight = this.#track(call, 'retriable');
+      const flight = this.#pool.track(connection, 'retriable', call);
       const attempt = { timeoutMs: undefined, signal, metadata, flight };
       try {
-        return response.decode(await call.slot!.channel!.unary(path, emptyBytes, attempt));
+        return response.decode(await connection.channel.unary(path, emptyBytes, attempt));
       } catch (failure) {
         throw flight?.reason ?? failure;
       } finally {
@@ -450,7 +455,7 @@ export class Calls implements Caller {
     }
   }
 
-  async #acquire(call: Call, order?: WriteOrder): Promise<Slot> {
+  async #acquire(call: Call, order?: WriteOrder): Promise<Connection> {
     order?.join(call);
     try {
       return await this.#pool.acquire(call.only, call);
@@ -465,7 +470,9 @@ export class Calls implements Caller {
    */
   async #timedOut(call: Call, failure: RpcError): Promise<RpcError> {
     const { sentMs } = call;
-    this.#pool.timedOut(call.slot!, sentMs);
+    const connection = call.connection!;
+    if (connection.isSilentSince(sentMs)) this.#pool.stalled(connection);
+    this.#pool.doubt(connection);
     // Status requests need a login.
     if (call.method.path === memberStatus.path || this.#identity.credentials === undefined) return failure;
     const timeoutMs = Math.min((this.clock.nowMs() - sentMs) / 10, explainMaxMs);
@@ -487,6 +494,11 @@ export class Calls implements Caller {
       flight,
     };
   }
+}
+
+/** Other channels do not order their writes, and may have no keepalive that would end a wait for them. */
+function orderTargetOf({ channel, dialId }: Connection): number {
+  return channel.carriesAnyPath === true ? dialId : 0;
 }
 
 /** Returns true for a write of keys that has no comparisons of its own. */

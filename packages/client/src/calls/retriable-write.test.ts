@@ -10,6 +10,7 @@ import {
   PutRequest,
   PutResponse,
   Status,
+  services,
   sessionSlotsMax,
 } from '@quorate/proto';
 import { expect, onTestFinished, test } from 'vitest';
@@ -20,6 +21,7 @@ import { bind, rawCodec } from '../testing/grpc-server.ts';
 import { grpcTransport } from '../transport/grpc-channel.ts';
 import type { ClientOptions } from './client-options.ts';
 
+const probePaths = [services.health.methods.check.path, services.cluster.methods.memberList.path];
 const ttlMs = 60_000;
 const lost = new RpcError({ status: Status.UNAVAILABLE, details: 'Connection dropped', endpoint: '', sent: true });
 const unknownService = new RpcError({ status: Status.UNIMPLEMENTED, details: 'unknown', endpoint: '', sent: true });
@@ -38,6 +40,7 @@ function scripted(endpoints = ['a:1'], options: Partial<ClientOptions> = {}) {
   fake.network.hasSessions = true;
   for (const endpoint of endpoints) fake.network.behavior.set(endpoint, 'serves');
   fake.network.serveUnary = (_endpoint, path, request) => {
+    if (probePaths.includes(path)) return Buffer.of();
     const isOpen = path === openSessionMethod.path;
     const id = !isOpen && path.startsWith('/quoratepb.') ? IdentifiedWrite.decode(request).requestId : undefined;
     calls.push(isOpen ? 'open' : id ? [id.session, id.slot, id.sequence, id.attempt].join('.') : 'plain');

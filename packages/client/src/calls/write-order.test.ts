@@ -6,8 +6,9 @@ import { FaultyCluster } from '../testing/faulty-cluster.ts';
 import type { CallOptions } from './call-options.ts';
 
 /** A client with one endpoint and an open write session. */
-async function setup() {
+async function setup({ countsBytes = false } = {}) {
   const cluster = new FaultyCluster(['a:1']);
+  cluster.countsBytes = countsBytes;
   const put = (n: number, call?: CallOptions) => cluster.client.kv.put('k', `value ${n}`, {}, call);
   const arrived = () => cluster.requests.flatMap(({ bytes }) => /value (\d)/.exec(String(bytes))?.[1] ?? []).join('');
   await cluster.clock.settle(put(0));
@@ -27,6 +28,24 @@ test.each(['a write', 'a read', 'a watch', 'GOAWAY'])('keeps the order if %s rep
   expect([connections.length, first.isFinished]).toEqual([2, false]);
   await clock.settle(Promise.all(writes));
   expect([arrived(), first.isFinished]).toEqual(['0123456', cause !== 'GOAWAY']);
+});
+
+test('retries the writes of a silent connection in order, ahead of the waiting ones', async () => {
+  const { clock, first, put, arrived } = await setup({ countsBytes: true });
+  first.stall();
+  const limit = { timeoutMs: 8_000 };
+  const writes = [1, 2, 3].map((n) => put(n, limit));
+  for (let n = 4; n < 9; n++, await clock.run(1_000)) writes.push(put(n, limit));
+  await clock.settle(Promise.all(writes));
+  expect(arrived()).toBe('012345678');
+});
+
+test('does not interrupt a large write that a slow link may still be sending', async () => {
+  const { clock, client, first, put, requests } = await setup({ countsBytes: true });
+  first.stall(12_000);
+  await clock.settle(Promise.all([client.kv.put('k', Buffer.alloc(100_000)), put(1)]));
+  await clock.run(12_000);
+  expect(requests.filter(({ method }) => method === 'Put')).toHaveLength(3);
 });
 
 test('a call that times out ends the wait for a dead connection', async () => {

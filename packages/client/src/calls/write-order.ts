@@ -1,16 +1,21 @@
 /**
- * Keeps the writes of a client with one endpoint in order while its connection is replaced. A
- * connection orders its own writes, so they wait here only for a connection, or for the writes in
- * flight on the previous one. See docs/internals/failover.md.
+ * Keeps writes in order while their connection changes. A connection orders its own writes, so they
+ * wait here only for a connection, or for the writes in flight on the previous one. A `target`
+ * identifies a connection. See docs/internals/failover.md.
  */
 import type { Clock } from '@quorate/base';
 import { LinkedMap } from '../common/linked-map.ts';
-import type { Channel } from '../transport/channel.ts';
 
 /** A write, with the limits of its wait. */
 export interface OrderedWrite {
   readonly deadlineMs: number | undefined;
   readonly signal: AbortSignal | undefined;
+}
+
+/** The writes in flight on one connection. */
+export interface SentWrites {
+  readonly target: unknown;
+  count: number;
 }
 
 interface Waiter {
@@ -22,10 +27,7 @@ export class WriteOrder {
   readonly #clock: Clock;
   /** The writes that have not been sent. It has no limit, because their callers hold their memory anyway. */
   readonly #waiters = new LinkedMap<OrderedWrite, Waiter>();
-  /** The writes in flight, except those that {@link release} has forgotten. */
-  #inFlight = new Set<OrderedWrite>();
-  /** Set while the writes in flight are on a previous connection, with its channel if that was replaced. */
-  #draining: { readonly replaced: Channel | undefined } | undefined;
+  #sent: SentWrites = { target: undefined, count: 0 };
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -35,8 +37,9 @@ export class WriteOrder {
     return this.#waiters.first !== undefined;
   }
 
-  get isDraining(): boolean {
-    return this.#draining !== undefined;
+  /** Returns true while writes are in flight on another connection than `target`. */
+  isDraining(target: unknown): boolean {
+    return this.#sent.count > 0 && this.#sent.target !== target;
   }
 
   /** Reserves the write's place, until it is admitted or leaves. */
@@ -46,25 +49,26 @@ export class WriteOrder {
 
   leave(write: OrderedWrite): void {
     this.#waiters.delete(write);
-    if (!this.isDraining) this.#waiters.first?.wake?.();
+    this.#waiters.first?.wake?.();
   }
 
-  /** Returns true if it is the write's turn. The caller must then send it, and later call {@link ended}. */
-  admit(write: OrderedWrite): boolean {
-    if (!this.#isNext(write)) return false;
+  /** Returns undefined unless it is the write's turn. The caller must then send it, and later pass the result to {@link ended}. */
+  admit(write: OrderedWrite, target: unknown): SentWrites | undefined {
+    if (!this.#isNext(write, target)) return undefined;
     if (this.hasWaiters) this.leave(write);
-    this.#inFlight.add(write);
-    return true;
+    if (this.#sent.target !== target) this.#sent = { target, count: 0 };
+    this.#sent.count++;
+    return this.#sent;
   }
 
-  ended(write: OrderedWrite): void {
-    if (this.#inFlight.delete(write) && this.#inFlight.size === 0) this.release();
+  ended(sent: SentWrites): void {
+    if (--sent.count === 0) this.#waiters.first?.wake?.();
   }
 
-  /** Resolves when it is the turn of a write that has joined, or when its limits end the wait. */
-  turn(write: OrderedWrite): Promise<void> {
+  /** Resolves when it may be the turn of a write that has joined, or when its limits end the wait. */
+  turn(write: OrderedWrite, target: unknown): Promise<void> {
     const { deadlineMs, signal } = write;
-    if (this.#isNext(write) || signal?.aborted === true) return Promise.resolve();
+    if (this.#isNext(write, target) || signal?.aborted === true) return Promise.resolve();
     return new Promise((resolve) => {
       const wake = (): void => {
         timer?.cancel();
@@ -78,25 +82,14 @@ export class WriteOrder {
     });
   }
 
-  /**
-   * Holds new writes until those in flight have ended. Only then does it close the `replaced` channel,
-   * which would otherwise reject the writes that it has queued.
-   */
-  drain(replaced?: Channel): void {
-    if (this.#inFlight.size === 0 || this.isDraining) replaced?.close();
-    else this.#draining = { replaced };
-  }
-
-  /** Stops waiting for the writes on the previous connection. */
-  release(): void {
-    if (this.#draining === undefined) return;
-    this.#draining.replaced?.close();
-    this.#draining = undefined;
-    this.#inFlight.clear();
+  /** Stops waiting for the writes in flight on another connection than `target`. */
+  forgetOthers(target: unknown): void {
+    if (!this.isDraining(target)) return;
+    this.#sent = { target, count: 0 };
     this.#waiters.first?.wake?.();
   }
 
-  #isNext(write: OrderedWrite): boolean {
-    return !this.isDraining && (this.#waiters.first?.write ?? write) === write;
+  #isNext(write: OrderedWrite, target: unknown): boolean {
+    return (this.#waiters.first?.write ?? write) === write && !this.isDraining(target);
   }
 }

@@ -2,6 +2,7 @@
 import { SeededRandom } from '@quorate/base';
 import {
   emptyBytes,
+  HealthCheckResponse,
   kvErrors,
   LeaseKeepAliveRequest,
   LeaseKeepAliveResponse,
@@ -19,12 +20,13 @@ import { VirtualClock } from './virtual-clock.ts';
 
 /**
  * A `oneWay` member hears its leader but cannot reach it. A `silent` one accepts connections, but
- * holds all calls. A `vanished` one sends no packets.
+ * holds all calls. A `vanished` one sends no packets. A `notServing` one says so in its health check.
  */
-export type MemberFault = 'leaderless' | 'oneWay' | 'silent' | 'vanished';
+export type MemberFault = 'leaderless' | 'oneWay' | 'silent' | 'vanished' | 'notServing';
 
 type CallOptions = Parameters<ChannelConnection['open']>[2];
 
+const notServing = HealthCheckResponse.encode({ status: 2 });
 const pollMs = 10;
 const keepalive = { intervalMs: 10_000, timeoutMs: 6_000 };
 
@@ -38,6 +40,8 @@ export class FaultyCluster {
   /** The requests that reached a member, in order. */
   readonly requests: { readonly endpoint: string; readonly method: string; readonly bytes: Buffer }[] = [];
   hasSessions = true;
+  /** False emulates a transport such as grpc-js, which cannot tell a slow connection from a silent one. */
+  countsBytes = true;
   isTokenExpired = false;
 
   constructor(endpoints: readonly string[]) {
@@ -71,6 +75,8 @@ export class FaultyConnection implements ChannelConnection {
   readonly #cluster: FaultyCluster;
   readonly #endpoint: string;
   readonly #calls = new Set<(status: RpcStatus, end: CallEnd) => void>();
+  #messagesRead = 0;
+  #isTrickling = false;
   /** The deliveries that a stall has delayed. */
   #backlog: (() => void)[] | undefined;
 
@@ -82,6 +88,17 @@ export class FaultyConnection implements ChannelConnection {
     this.#deliver(events.onReady);
   }
 
+  get bytesRead(): number | undefined {
+    if (!this.#cluster.countsBytes) return undefined;
+    return this.#messagesRead + (this.#isTrickling ? this.#cluster.clock.nowMs() : 0);
+  }
+
+  /** Like {@link stall}, but bytes keep arriving, as during a large response on a slow link. */
+  trickle(durationMs: number): void {
+    this.#isTrickling = true;
+    this.stall(durationMs);
+  }
+
   /** Delivers nothing for `durationMs`, or until the keepalive closes the connection. */
   stall(durationMs?: number): void {
     const backlog: (() => void)[] = [];
@@ -89,6 +106,7 @@ export class FaultyConnection implements ChannelConnection {
     this.#cluster.clock.after(durationMs ?? keepalive.intervalMs + keepalive.timeoutMs, () => {
       if (durationMs === undefined) return this.close();
       this.#backlog = undefined;
+      this.#isTrickling = false;
       for (const arrive of backlog) arrive();
     });
   }
@@ -113,7 +131,8 @@ export class FaultyConnection implements ChannelConnection {
       else if (fault === 'silent' || (fault !== undefined && needsLeader(method, bytes)))
         clock.after(pollMs, () => serve(bytes));
       else {
-        listener.onMessage(responseTo(method, bytes));
+        this.#messagesRead++;
+        listener.onMessage(fault === 'notServing' && method === 'Check' ? notServing : responseTo(method, bytes));
         if (!['Watch', 'LeaseKeepAlive', 'Observe'].includes(method)) end({ code: Status.OK, message: '' });
       }
     };
@@ -141,6 +160,7 @@ export class FaultyConnection implements ChannelConnection {
   }
 
   close(): void {
+    this.isFinished = true;
     this.events.onClosed('lost', undefined);
     for (const end of [...this.#calls]) end({ code: Status.UNAVAILABLE, message: 'lost' }, 'lost');
   }

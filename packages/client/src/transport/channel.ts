@@ -48,6 +48,8 @@ export interface Channel {
    * and health checks. Otherwise the client calls only etcd's methods.
    */
   readonly carriesAnyPath?: boolean;
+  /** @internal Changes whenever the channel receives data. Undefined if the transport cannot tell. */
+  readonly bytesRead?: number | undefined;
   /** @internal Set while the member runs in this process. */
   readonly inProcess?: InProcessChannel | undefined;
   /**

@@ -14,7 +14,7 @@ import type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { GrpcConnections } from './grpc-connections.ts';
-import { LazyChannel } from './lazy-channel.ts';
+import { lazyTransport } from './lazy-channel.ts';
 import { type ProxyAddress, proxyOf } from './proxy.ts';
 import { ReadAhead } from './read-ahead.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
@@ -22,16 +22,16 @@ import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from '
 /** Returns a transport based on @grpc/grpc-js, for the client's `transport` option. */
 export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
   const settings = settingsOf(options);
-  return (endpoint) => new LazyChannel(() => grpcChannel(endpoint, settings));
+  return lazyTransport((endpoint, ordinal) => grpcChannel(endpoint, settings, ordinal));
 }
 
 /**
  * Loads grpc-js and creates a channel. Rejects with TypeError for an invalid proxy, and with Error
- * for invalid certificates.
+ * for invalid certificates. An `ordinal` above 0 shuffles the addresses of a name.
  */
-export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings): Promise<Channel> {
+export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings, ordinal = 0): Promise<Channel> {
   const grpc = await import('@grpc/grpc-js');
-  return new GrpcChannel(grpc, endpoint, settings, await credentialsFor(grpc, endpoint, settings));
+  return new GrpcChannel(grpc, endpoint, settings, await credentialsFor(grpc, endpoint, settings), ordinal > 0);
 }
 
 class GrpcChannel implements Channel {
@@ -51,6 +51,7 @@ class GrpcChannel implements Channel {
     endpoint: Endpoint,
     settings: TransportSettings,
     currentCredentials: () => GrpcJs.ChannelCredentials,
+    shufflesAddresses: boolean,
   ) {
     this.#grpc = grpc;
     this.#endpoint = endpoint;
@@ -59,6 +60,7 @@ class GrpcChannel implements Channel {
     this.#isSecure = isSecure(endpoint, settings);
     const options = {
       ...channelOptions(endpoint, settings),
+      ...(shufflesAddresses ? shuffledAddresses : {}),
       ...(proxy === undefined ? {} : throughProxy(proxy, endpoint)),
     };
     this.#open = (credentials) =>
@@ -248,6 +250,10 @@ function callOptions({ timeoutMs }: Attempt): GrpcCallOptions {
  * must not be an address (RFC 6066, section 3). No real host has this one (RFC 6761).
  */
 const placeholderServerName = 'ip-address.invalid';
+
+const shuffledAddresses: ChannelOptions = {
+  'grpc.service_config': JSON.stringify({ loadBalancingConfig: [{ pick_first: { shuffleAddressList: true } }] }),
+};
 
 function channelOptions(endpoint: Endpoint, settings: TransportSettings): ChannelOptions {
   const { tls, keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;

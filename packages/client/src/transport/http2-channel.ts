@@ -15,13 +15,16 @@ import { ReadAhead } from './read-ahead.ts';
 export type ConnectionEvents = Required<Pick<ConnectOptions, 'keepalive' | 'onReady' | 'onClosed' | 'onTooManyPings'>>;
 
 /** The part of a connection that the channel uses. */
-export type ChannelConnection = Pick<RpcConnection, 'open' | 'openWithRequest' | 'finish' | 'close' | 'pendingLookup'>;
+export type ChannelConnection = Pick<
+  RpcConnection,
+  'open' | 'openWithRequest' | 'finish' | 'close' | 'pendingLookup' | 'bytesRead'
+>;
 
 export interface Http2ChannelOptions {
   readonly clock: Clock;
   readonly keepalive: ConnectOptions['keepalive'];
-  /** Opens a connection, over a socket or over the simulator's network. */
-  readonly connect: (events: ConnectionEvents) => ChannelConnection;
+  /** Opens a connection, over a socket or over the simulator's network, after this many failed attempts. */
+  readonly connect: (events: ConnectionEvents, failedAttempts: number) => ChannelConnection;
   /** Builds the error message for a failed connection attempt. */
   readonly explain: (reason: string, error: Error | undefined) => string;
 }
@@ -39,6 +42,7 @@ export class Http2Channel implements Channel {
   /** Reason why there is no connection. */
   #connectError = 'the channel is closed';
   #refusedAtMs = Number.NEGATIVE_INFINITY;
+  #failedAttempts = 0;
   /** Doubles whenever the server reports too many pings. */
   #pingIntervalMs: number;
   /** Callbacks to run when a connection attempt ends. */
@@ -52,6 +56,10 @@ export class Http2Channel implements Channel {
 
   get isConnected(): boolean {
     return this.#isReady;
+  }
+
+  get bytesRead(): number | undefined {
+    return this.#connection?.bytesRead;
   }
 
   connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
@@ -126,7 +134,7 @@ export class Http2Channel implements Channel {
 
   #dial(): void {
     const { keepalive, connect } = this.#parts;
-    const connection = connect({
+    const events: ConnectionEvents = {
       keepalive: { ...keepalive, intervalMs: this.#pingIntervalMs },
       onTooManyPings: () => {
         this.#pingIntervalMs *= 2;
@@ -136,7 +144,8 @@ export class Http2Channel implements Channel {
         this.#wake();
       },
       onClosed: (reason, error) => this.#lost(connection, reason, error),
-    });
+    };
+    const connection = connect(events, this.#failedAttempts);
     this.#connection = connection;
   }
 
@@ -153,6 +162,7 @@ export class Http2Channel implements Channel {
     if (this.#isClosed) return;
     this.#connectError = this.#parts.explain(reason, error);
     this.#refusedAtMs = this.#parts.clock.nowMs();
+    this.#failedAttempts++;
     this.#wake();
   }
 

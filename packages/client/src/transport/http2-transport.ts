@@ -11,8 +11,8 @@ import { isSecure, type TlsOptions, type TransportSettings } from './transport-o
 /** A connection attempt is abandoned after this long. Calls time out earlier. */
 const connectTimeoutMs = 20_000;
 
-/** Creates a channel. Throws if the certificates are invalid. */
-export function http2Channel(endpoint: Endpoint, settings: TransportSettings): Http2Channel {
+/** Creates a channel, which tries the addresses of a name from `firstAddress` on. Throws if the certificates are invalid. */
+export function http2Channel(endpoint: Endpoint, settings: TransportSettings, firstAddress = 0): Http2Channel {
   const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
   const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
   const options = {
@@ -30,7 +30,8 @@ export function http2Channel(endpoint: Endpoint, settings: TransportSettings): H
   return new Http2Channel(endpoint, {
     clock: systemClock,
     keepalive: { intervalMs: keepaliveTimeMs, timeoutMs: keepaliveTimeoutMs },
-    connect: (events) => connectH2({ ...options, ...events }, limits),
+    connect: (events, failedAttempts) =>
+      connectH2({ ...options, ...events, firstAddress: firstAddress + failedAttempts }, limits),
     explain: (reason, error) => explain(endpoint, tls !== undefined, reason, error),
   });
 }

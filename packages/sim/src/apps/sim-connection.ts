@@ -94,6 +94,11 @@ export class SimConnection implements ChannelConnection, FaultyConnection {
     return this.#isClosed ? undefined : this.#established?.port.process;
   }
 
+  /** Counts frames, which serves the client as well as bytes. */
+  get bytesRead(): number {
+    return this.#arrivals;
+  }
+
   open(path: string, listener: CallListener, { timeoutMs, metadata = {} }: CallOptions = {}): RpcCall {
     const { port, up, down } = this.#established!;
     const method = port.methodOf(path);

@@ -54,6 +54,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   readonly sender: Sender;
   readonly control: ControlFrames;
   heldBytes = 0;
+  bytesRead = 0;
   nowMs = 0;
   lastStreamId = 0;
   /** Once set, incoming frames are ignored. */
@@ -335,6 +336,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   private onData(chunk: Buffer): void {
     if (this.closed) return;
     this.reading = true;
+    this.bytesRead += chunk.length;
     this.nowMs = this.options.clock.nowMs();
     this.keepalive.onRead(this.nowMs);
     try {

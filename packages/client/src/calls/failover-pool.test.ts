@@ -10,6 +10,7 @@ describe.each([
   ['leaderless', 1_000],
   ['oneWay', 5_000],
   ['vanished', 6_000],
+  ['notServing', 1_000],
 ] as const)('with one %s member', (fault, timeoutMs) => {
   test('a read in flight moves, and later ones avoid the member', async () => {
     const cluster = await connected();
@@ -117,22 +118,29 @@ describe('a member without a leader', () => {
   });
 });
 
-test('a member that accepts connections but holds its probes keeps its calls, and gets no more until it responds', async () => {
-  const cluster = await connected();
-  const { clock, client, faults } = cluster;
-  const keepReading = async (): Promise<void> => {
-    for (let i = 0; i < 60; i++, await clock.run(200)) await clock.settle(client.kv.get('k', {}, { timeoutMs: 10 }));
-  };
-  faults.set('a:1', 'silent');
-  const slow = client.kv.get('k');
-  await clock.run(3_000);
-  await keepReading();
-  faults.clear();
-  await clock.settle(slow);
-  expect(cluster.endpointsOf('Range').filter((endpoint) => endpoint !== 'a:1')).toHaveLength(60);
-  await keepReading();
-  expect(cluster.endpointsOf('Range').slice(-3).sort()).toEqual(all);
-});
+test.each([
+  [false, 'keeps its calls', 60],
+  [true, 'loses its calls', 61],
+])(
+  'with countsBytes %s, a member that holds its probes %s, and gets no more until it responds',
+  async (countsBytes, _, moved) => {
+    const cluster = await connected();
+    const { clock, client, faults } = cluster;
+    const keepReading = async (): Promise<void> => {
+      for (let i = 0; i < 60; i++, await clock.run(200)) await clock.settle(client.kv.get('k', {}, { timeoutMs: 10 }));
+    };
+    cluster.countsBytes = countsBytes;
+    faults.set('a:1', 'silent');
+    const slow = client.kv.get('k');
+    await clock.run(3_000);
+    await keepReading();
+    faults.clear();
+    await clock.settle(slow);
+    expect(cluster.endpointsOf('Range').filter((endpoint) => endpoint !== 'a:1')).toHaveLength(moved);
+    await keepReading();
+    expect(cluster.endpointsOf('Range').slice(-3).sort()).toEqual(all);
+  },
+);
 
 test('a member that hears its leader but cannot reach it loses the watch of an idle client', async () => {
   const cluster = await connected();
@@ -144,14 +152,108 @@ test('a member that hears its leader but cannot reach it loses the watch of an i
   expect(cluster.endpointsOf('Watch')).toEqual(['a:1', 'b:1']);
 });
 
-test('a client of two balancers redials if both connections lead to an isolated member', async () => {
-  const cluster = new FaultyCluster(['x:1', 'y:1']);
-  const { clock, client, faults, balancers } = cluster;
-  for (const endpoint of client.endpoints) balancers.set(endpoint, () => (faults.size === 0 ? 'a:1' : 'b:1'));
-  await cluster.connect();
-  faults.set('a:1', 'leaderless');
-  for (let i = 0; i < 20; i++, await clock.run(1_000)) void client.kv.get('k').catch(() => {});
-  expect(cluster.endpointsOf('Range').slice(-3)).toContain('b:1');
+describe.each([[['x:1']], [['x:1', 'y:1']]])('behind the balancers %j', (endpoints) => {
+  /** All connections lead to member a. After the fault, so do the first `unluckyDials` new ones. */
+  async function behindBalancers(unluckyDials: number): Promise<FaultyCluster> {
+    const cluster = new FaultyCluster(endpoints);
+    const pick = (): string => (cluster.faults.size === 0 || unluckyDials-- > 0 ? 'a:1' : 'b:1');
+    for (const endpoint of endpoints) cluster.balancers.set(endpoint, pick);
+    return cluster.connect();
+  }
+
+  describe.each([
+    ['leaderless', 0, 7_000],
+    ['leaderless', 2, 13_000],
+    ['vanished', 0, 8_000],
+    ['vanished', 2, 12_000],
+    ['oneWay', 0, 25_000],
+  ] as const)('with a %s member and %i more dials to it', (fault, unluckyDials, limitMs) => {
+    test('the watch of an idle client moves, and the old connections close', async () => {
+      const cluster = await behindBalancers(unluckyDials);
+      cluster.client.watch('k');
+      await cluster.clock.run(4_000);
+      cluster.faults.set('a:1', fault);
+      await cluster.clock.run(limitMs);
+      expect(cluster.endpointsOf('Watch').at(-1)).toBe('b:1');
+      await cluster.clock.run(30_000);
+      expect(cluster.connections.filter(({ isFinished }) => !isFinished)).toHaveLength(endpoints.length);
+    });
+
+    test('a read and a write in flight move', async () => {
+      const { clock, client, faults } = await behindBalancers(unluckyDials);
+      await clock.settle(client.kv.put('k', 'v'));
+      faults.set('a:1', fault);
+      const call = { timeoutMs: limitMs };
+      const outcome = await clock.outcome(
+        Promise.all([client.kv.get('k', {}, call), client.kv.put('k', 'v', {}, call)]),
+      );
+      expect(outcome.status).toBe('fulfilled');
+    });
+
+    test('a busy client with short timeouts recovers', async () => {
+      const { clock, client, faults } = await behindBalancers(unluckyDials);
+      faults.set('a:1', fault);
+      const get = () => clock.outcome(client.kv.get('k', {}, { timeoutMs: 300 }));
+      for (const untilMs = clock.nowMs() + limitMs; clock.nowMs() < untilMs; await clock.run(100)) await get();
+      for (let i = 0; i < 10; i++) expect((await get()).status).toBe('fulfilled');
+    });
+  });
+
+  test('a keep-alive that the member rejects immediately moves', async () => {
+    const { clock, client, faults } = await behindBalancers(0);
+    faults.set('a:1', 'leaderless');
+    const lease = client.lease.keepAlive(1n, { validUntilMs: clock.nowMs() + 10_000 });
+    await clock.run(30_000);
+    expect(lease.isAlive).toBe(true);
+  });
+
+  test('a dial that reaches a frozen member does not hold up the next one', async () => {
+    const cluster = new FaultyCluster(endpoints);
+    const { clock, client, faults, balancers } = cluster;
+    faults.set('a:1', 'vanished');
+    for (const endpoint of endpoints) balancers.set(endpoint, () => (clock.nowMs() < 1_000 ? 'a:1' : 'b:1'));
+    await clock.settle(client.kv.get('k', {}, { timeoutMs: 2_500 }));
+    expect(cluster.endpointsOf('Range')).toEqual(['b:1']);
+  });
+
+  test('a lost quorum causes few redials, and moves no Lock RPC', async () => {
+    const cluster = await behindBalancers(Number.POSITIVE_INFINITY);
+    const { clock, client, faults, connections } = cluster;
+    faults.set('a:1', 'leaderless');
+    clock.after(300_000, () => faults.clear());
+    client.watch('k');
+    await clock.settle(Promise.all([client.rpc.lock.lock({}), client.kv.get('k')]));
+    expect(['Watch', 'Lock', 'Range'].flatMap((method) => cluster.endpointsOf(method))).toEqual(['a:1', 'a:1', 'a:1']);
+    expect(connections.length).toBeLessThan(40);
+    expect(connections.filter(({ isFinished }) => !isFinished)).toEqual(connections.slice(0, endpoints.length));
+  });
+
+  test('a pinned call stays, and causes no probe', async () => {
+    const cluster = await behindBalancers(0);
+    cluster.faults.set('a:1', 'leaderless');
+    cluster.clock.after(20_000, () => cluster.faults.clear());
+    await cluster.clock.settle(cluster.client.kv.get('k', {}, { endpoint: 'x:1' }));
+    expect([cluster.endpointsOf('Range'), cluster.endpointsOf('Check')]).toEqual([['a:1'], []]);
+  });
+
+  test('a watch stays on a slow link, on which bytes keep arriving', async () => {
+    const cluster = await behindBalancers(0);
+    cluster.client.watch('k');
+    await cluster.clock.run(100);
+    cluster.connections[0]!.trickle(60_000);
+    await cluster.clock.run(70_000);
+    expect([cluster.endpointsOf('Watch'), cluster.connections.length]).toEqual([['a:1'], endpoints.length]);
+  });
+
+  test('closing the client during a trial leaves no connection open', async () => {
+    const { clock, client, faults, connections } = await behindBalancers(0);
+    faults.set('a:1', 'leaderless').set('b:1', 'silent');
+    client.watch('k');
+    while (connections.length === endpoints.length) await clock.run(100);
+    client.close();
+    await clock.run(10_000);
+    expect([connections.filter(({ isFinished }) => !isFinished), clock.timerCount]).toEqual([[], 0]);
+  });
 });
 
 test.each([
@@ -222,15 +324,21 @@ describe('stalled connections', () => {
     expect(lease.isAlive).toBe(true);
   });
 
-  test('a read waits for only one keepalive if all are dropped', async () => {
-    const { clock, client, connections } = await connected();
+  test.each([
+    [false, 16_100],
+    [true, 5_500],
+  ])('if all are dropped, a read with countsBytes %s finishes within %i ms', async (countsBytes, timeoutMs) => {
+    const cluster = await connected();
+    const { clock, client, connections } = cluster;
+    cluster.countsBytes = countsBytes;
     for (const connection of connections) connection.stall();
-    await clock.settle(client.kv.get('k', {}, { timeoutMs: 16_100 }));
+    await clock.settle(client.kv.get('k', {}, { timeoutMs }));
     expect(connections.map(({ isFinished }) => isFinished)).toEqual([true, true, true, false, false, false]);
   });
 
-  test('a slow call finishes, and the connections that respond are kept', async () => {
+  test('without a count of bytes, a slow call finishes, and the connections that respond are kept', async () => {
     const cluster = await connected();
+    cluster.countsBytes = false;
     cluster.connections[0]!.stall(8_000);
     await cluster.clock.settle(cluster.client.kv.get('k'));
     expect(cluster.endpointsOf('Range')).toEqual(['a:1']);

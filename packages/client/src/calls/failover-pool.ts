@@ -1,0 +1,283 @@
+/**
+ * The pool of a Client. It replaces connections that stall, checks those on which calls or streams
+ * wait, and leaves one that cannot serve as soon as another one can. See docs/internals/failover.md
+ * for the invariants.
+ */
+import type { Backoff, Timer } from '@quorate/base';
+import { Status } from '@quorate/proto';
+import { RpcError } from '../common/errors.ts';
+import type { OpenChannel } from '../transport/channel.ts';
+import { parseEndpoint } from '../transport/endpoint.ts';
+import { Connection, type Departure } from './connection.ts';
+import { Dialer } from './dialer.ts';
+import { EndpointPool, type PoolOptions } from './endpoint-pool.ts';
+import type { Flight, FlightKind } from './flights.ts';
+import type { Credentials } from './login.ts';
+import { type ProbeKind, Probes, slowCallMs } from './probes.ts';
+
+export interface FailoverOptions extends PoolOptions {
+  readonly endpoints: readonly string[];
+  readonly open: OpenChannel;
+  readonly dialTimeoutMs: number;
+  /** Returns the metadata of the current login. */
+  readonly credentials: () => Credentials;
+}
+
+/** The results of a probe for which calls leave a connection, and the messages of their errors. */
+const faults = {
+  leaderless: 'the member has lost contact with the leader',
+  stalled: 'the member cannot serve linearizable reads',
+  unreachable: 'the member is not responding',
+} as const;
+
+type Fault = keyof typeof faults;
+type Health = Fault | 'serving' | 'slow' | 'connecting' | 'unknown';
+
+const backoff: Backoff = { initialMs: 50, maxMs: 3_000 };
+/** An interrupted Lock loses its place in the queue, so it waits out this many checks of a member that may only be slow. */
+const parkedStalledChecksMax = 3;
+/** A retired connection that has been silent for as long as two probes needs no further one. */
+const silenceMaxMs = 4_000;
+const trialIntervalMinMs = 2_000;
+const trialIntervalMaxMs = 10_000;
+
+export class FailoverPool extends EndpointPool {
+  readonly #options: FailoverOptions;
+  /** Endpoints outside the configured list, to which calls were pinned. */
+  readonly #unlisted: Dialer[] = [];
+  #timer: Timer | undefined;
+  /** Set while checks find no connection that serves. */
+  #outage: { readonly beganMs: number; lastTrialMs: number; trials: number } | undefined;
+
+  constructor(options: FailoverOptions) {
+    super(options.endpoints.map(parseEndpoint), backoff, options);
+    this.#options = options;
+  }
+
+  pin(written: string): Dialer {
+    const endpoint = parseEndpoint(written);
+    const known = [...this.dialers, ...this.#unlisted].find((dialer) => dialer.endpoint.text === endpoint.text);
+    if (known !== undefined) return known;
+    const dialer = new Dialer(endpoint);
+    this.#unlisted.push(dialer);
+    return dialer;
+  }
+
+  track(connection: Connection, kind: FlightKind, departure: Departure): Flight {
+    const flight = connection.begin(kind, departure);
+    if (flight.isMonitored) this.#schedule();
+    return flight;
+  }
+
+  doubt({ probes }: Connection): void {
+    if (probes === undefined) return;
+    probes.hasFailedCall = true;
+    this.#schedule();
+  }
+
+  /** Replaces the connection, and keeps calls off the others until they respond. */
+  stalled(connection: Connection): void {
+    // The others were tested together with a suspect.
+    const wasSuspect = connection.state === 'suspect';
+    if (!this.#replace(connection) || wasSuspect) return;
+    for (const { connection: other } of this.dialers) {
+      if (other?.state !== 'serving' || other.probes === undefined || !other.channel.isConnected) continue;
+      other.mark('suspect');
+      void this.#probe(other, 'leader');
+    }
+  }
+
+  override close(error: () => unknown): void {
+    this.#timer?.cancel();
+    super.close(error);
+  }
+
+  protected override connectionOf(dialer: Dialer, nowMs: number): Connection | undefined {
+    const { connection, downUntilMs } = dialer;
+    const isStalled = connection?.isSilentSince(nowMs - this.#options.dialTimeoutMs - 1) === true;
+    if (isStalled && downUntilMs <= nowMs) this.stalled(connection);
+    return super.connectionOf(dialer, nowMs);
+  }
+
+  protected connect(dialer: Dialer): Promise<void> {
+    const connection = dialer.connection ?? this.#open(dialer);
+    dialer.connection = connection;
+    // The dial that timed out continues, but it may have reached a frozen member.
+    if (dialer.lastDial === 'timedOut' && connection.probes !== undefined) {
+      void this.#dialTrial(dialer).then((trial) => trial && this.#decide(trial, !dialer.isConnected));
+    }
+    return connection.connect(this.#options.dialTimeoutMs, undefined);
+  }
+
+  #open(dialer: Dialer): Connection {
+    const { open, dialTimeoutMs } = this.#options;
+    const channel = open(dialer.endpoint);
+    const probes = this.dialers.includes(dialer) ? new Probes(channel, dialTimeoutMs) : undefined;
+    const connection = new Connection(dialer, channel, probes);
+    if (dialer.connection !== undefined && connection.probes !== undefined) connection.mark('avoided');
+    this.connections.add(connection);
+    return connection;
+  }
+
+  /** Returns false if the connection is already replaced or being dialed. */
+  #replace(connection: Connection): boolean {
+    const { dialer } = connection;
+    // Calls can outlive a closed client, and a connection opened for them would leak.
+    if (dialer.connection !== connection || this.isClosed) return false;
+    if (dialer.lastDial === 'pending') {
+      this.responded(connection);
+      return false;
+    }
+    this.#retire(connection);
+    dialer.connection = this.#open(dialer);
+    this.dial(dialer);
+    return true;
+  }
+
+  #retire(connection: Connection): void {
+    connection.retire(() => this.connections.delete(connection));
+  }
+
+  /** Resolves with a further connection to the endpoint, which the caller must pass to {@link #decide}. Never rejects. */
+  async #dialTrial(dialer: Dialer): Promise<Connection | undefined> {
+    let trial: Connection | undefined;
+    try {
+      trial = this.#open(dialer);
+      await trial.connect(this.#options.dialTimeoutMs, undefined);
+      if (trial.channel.isConnected) return trial;
+    } catch (error) {
+      this.#options.onFailure?.(dialer.endpoint, error);
+    }
+    if (trial !== undefined) this.#retire(trial);
+    return undefined;
+  }
+
+  /** Makes a trial connection the current one of its endpoint, or closes it. */
+  #decide(trial: Connection, isNeeded: boolean): void {
+    const { dialer } = trial;
+    this.#retire(isNeeded ? dialer.connection! : trial);
+    if (!isNeeded) return;
+    dialer.connection = trial;
+    dialer.lastDial = 'connected';
+    dialer.resetBackoff();
+    this.wake();
+  }
+
+  #schedule(): void {
+    if (this.#timer !== undefined || this.isClosed) return;
+    this.#timer = this.clock.after(slowCallMs, this.#tick);
+    this.#timer.unref?.();
+  }
+
+  readonly #tick = (): void => {
+    this.#timer = undefined;
+    for (const connection of [...this.connections]) {
+      const { probes, flights, state, dialer } = connection;
+      if (probes === undefined) continue;
+      if (probes.hasFailedCall || connection.hasMonitoredFlights) this.#schedule();
+      const isAvoided = state === 'avoided' && dialer.connection === connection;
+      const kind = probes.beginCheck(this.clock.nowMs(), flights.all, isAvoided);
+      if (kind !== undefined) void this.#check(connection, kind);
+    }
+  };
+
+  async #check(connection: Connection, kind: ProbeKind): Promise<void> {
+    const beganMs = this.clock.nowMs();
+    let health = await this.#probe(connection, kind);
+    // An endpoint that is down gets no new calls, so only those in flight need an alternative.
+    if (isFault(health) && (health !== 'unreachable' || connection.hasMonitoredFlights)) {
+      const existing = await this.#findServing(connection);
+      const trial = existing ? undefined : await this.#tryNewConnection();
+      const hasAlternative = existing || trial !== undefined;
+      // A routine check would find a missing leader again, but is slow to find the other faults.
+      if (!hasAlternative && health !== 'leaderless' && connection.hasMonitoredFlights) this.doubt(connection);
+      // The second probe rules out that an election has ended in between.
+      health = hasAlternative ? await this.#probe(connection, kind) : 'unknown';
+      if (trial !== undefined) {
+        // Every other connection has just failed its probe too.
+        if (isFault(health)) for (const { connection: other } of this.dialers) if (other?.probes) other.mark('avoided');
+        this.#decide(trial, isFault(health));
+      }
+    }
+    const stalledChecks = connection.probes!.endCheck(beganMs, health === 'stalled');
+    // A new connection says nothing about its member.
+    if (health !== 'connecting' && connection.state !== 'suspect')
+      connection.mark(health === 'leaderless' || health === 'stalled' || health === 'slow' ? 'avoided' : 'serving');
+    if (isFault(health) && !this.isClosed) evacuate(connection, health, stalledChecks);
+  }
+
+  /** Resolves with true as soon as the current connection of an endpoint, other than `faulty`, is found to serve. */
+  #findServing(faulty: Connection): Promise<boolean> {
+    return new Promise((resolve) => {
+      const probes = this.dialers.map(async (dialer) => {
+        const other = dialer.connection;
+        if (other === undefined) this.#dialIfDue(dialer);
+        else if (other !== faulty && (await this.#serves(other))) resolve(true);
+      });
+      void Promise.all(probes).then(() => resolve(false));
+    });
+  }
+
+  /** Resolves with a trial connection that serves, unless it is too early for another dial. */
+  async #tryNewConnection(): Promise<Connection | undefined> {
+    const nowMs = this.clock.nowMs();
+    // An idle client does not see its outage end.
+    if (this.#outage === undefined || nowMs - this.#outage.lastTrialMs > 2 * trialIntervalMaxMs)
+      this.#outage = { beganMs: nowMs, lastTrialMs: nowMs, trials: 0 };
+    const outage = this.#outage;
+    const intervalMs = Math.min(Math.max((nowMs - outage.beganMs) / 4, trialIntervalMinMs), trialIntervalMaxMs);
+    // The other endpoints are being dialed anyway.
+    const dialers = this.dialers.filter(({ isConnected, connection }) => isConnected && connection!.probes);
+    if (nowMs - outage.lastTrialMs < intervalMs || dialers.length === 0 || this.isClosed) return undefined;
+    outage.lastTrialMs = nowMs;
+    const trial = await this.#dialTrial(dialers[outage.trials++ % dialers.length]!);
+    if (trial === undefined || (await this.#serves(trial))) return trial;
+    this.#decide(trial, false);
+    return undefined;
+  }
+
+  async #serves(connection: Connection): Promise<boolean> {
+    if ((await this.#probe(connection, 'read')) !== 'serving') return false;
+    connection.mark('serving');
+    return true;
+  }
+
+  /** Probes a connection, and replaces it if it does not respond. */
+  async #probe(connection: Connection, kind: ProbeKind): Promise<Health> {
+    const { channel, dialer, probes } = connection;
+    if (probes === undefined || this.isClosed) return 'unknown';
+    const sentMs = this.clock.nowMs();
+    if (!channel.isConnected) {
+      if (!dialer.isConnected) this.#dialIfDue(dialer);
+      return dialer.isDown ? 'unreachable' : 'connecting';
+    }
+    connection.expectResponse(sentMs);
+    if (connection.state === 'retired' && connection.isUnreachableSince(sentMs - silenceMaxMs)) return 'unreachable';
+    const result = await probes.leader();
+    connection.expectResponse(this.clock.nowMs());
+    if (result === 'timedOut' && connection.isSilentSince(sentMs)) this.stalled(connection);
+    else this.responded(connection);
+    if (result === 'timedOut') return connection.isUnreachableSince(sentMs) ? 'unreachable' : 'slow';
+    const health = result === 'serving' && kind === 'read' ? await probes.read(this.#options.credentials()) : result;
+    if (health === 'serving' && kind === 'read') this.#outage = undefined;
+    return health;
+  }
+
+  #dialIfDue(dialer: Dialer): void {
+    if (dialer.downUntilMs <= this.clock.nowMs() && !this.isClosed) this.dial(dialer);
+  }
+}
+
+function isFault(health: Health): health is Fault {
+  return health in faults;
+}
+
+/** Interrupts attempts as if their connection had been lost. */
+function evacuate({ flights, dialer }: Connection, fault: Fault, stalledChecks: number): void {
+  const failure = { status: Status.UNAVAILABLE, details: faults[fault], endpoint: dialer.endpoint.text, sent: true };
+  const movesParked = fault === 'leaderless' || stalledChecks > parkedStalledChecksMax;
+  flights.interrupt(
+    ({ kind, isMonitored }) => isMonitored && (kind === 'parked' ? movesParked : kind !== 'final'),
+    () => new RpcError(failure),
+  );
+}
