@@ -177,11 +177,11 @@ export class FailoverPool extends EndpointPool {
       if (probes.hasFailedCall || connection.hasMonitoredFlights) this.#schedule();
       const isAvoided = state === 'avoided' && dialer.connection === connection;
       const kind = probes.beginCheck(this.clock.nowMs(), flights.all, isAvoided);
-      if (kind !== undefined) void this.#check(connection, kind);
+      if (kind !== undefined) void this.#check(connection, probes, kind);
     }
   };
 
-  async #check(connection: Connection, kind: ProbeKind): Promise<void> {
+  async #check(connection: Connection, probes: Probes, kind: ProbeKind): Promise<void> {
     const beganMs = this.clock.nowMs();
     let health = await this.#probe(connection, kind);
     // An endpoint that is down gets no new calls, so only those in flight need an alternative.
@@ -199,7 +199,7 @@ export class FailoverPool extends EndpointPool {
         this.#decide(trial, isFault(health));
       }
     }
-    const stalledChecks = connection.probes!.endCheck(beganMs, health === 'stalled');
+    const stalledChecks = probes.endCheck(beganMs, health === 'stalled');
     // A new connection says nothing about its member.
     if (health !== 'connecting' && connection.state !== 'suspect')
       connection.mark(health === 'leaderless' || health === 'stalled' || health === 'slow' ? 'avoided' : 'serving');

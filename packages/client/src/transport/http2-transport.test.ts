@@ -1,8 +1,11 @@
+import { Resolver } from 'node:dns/promises';
 import { once } from 'node:events';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net';
 import { createServer, type TLSSocket } from 'node:tls';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { Client } from '../client.ts';
 import { ca, serverCert, serverKey } from '../testing/certificates.ts';
+import { startRangeServer } from '../testing/grpc-server.ts';
 import { parseEndpoint } from './endpoint.ts';
 import { http2Channel } from './http2-transport.ts';
 import { settingsOf } from './transport-options.ts';
@@ -25,4 +28,28 @@ test('rejects TLS renegotiation by the member', async () => {
   await connecting;
   channel.close();
   server.close();
+});
+
+// Only Linux resolves names without the system, and has more than one loopback address.
+test.runIf(process.platform === 'linux').each([
+  ['is frozen', (socket: Socket) => socket.resume()],
+  ['closes each connection', (socket: Socket) => socket.destroy()],
+])('reaches the second address of a name if the first %s', async (_, onConnection) => {
+  const { server, port } = await startRangeServer({ count: 7 });
+  const faulty = createTcpServer((socket) => onConnection(socket.on('error', () => {})));
+  await once(faulty.listen(port, '127.0.0.2'), 'listening');
+  const spies = [
+    vi.spyOn(Resolver.prototype, 'resolve4').mockResolvedValue(['127.0.0.2', '127.0.0.1']),
+    vi.spyOn(Resolver.prototype, 'resolve6').mockResolvedValue([]),
+  ];
+  vi.stubEnv('no_proxy', '*').stubEnv('NO_PROXY', '*');
+  const client = new Client({ endpoints: [`members.invalid:${port}`], dialTimeoutMs: 200 });
+  onTestFinished(() => {
+    client.close();
+    for (const spy of spies) spy.mockRestore();
+    vi.unstubAllEnvs();
+    faulty.close();
+    server.forceShutdown();
+  });
+  expect(await client.kv.get('k', {}, { timeoutMs: 15_000 })).toMatchObject({ count: 7 });
 });
