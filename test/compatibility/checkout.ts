@@ -9,7 +9,8 @@ import { fileURLToPath } from 'node:url';
 import type { Release } from './releases.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
-const takenFromRelease =
+/** Matches the tests, their fakes and support files, and the pages and examples that they read. */
+export const takenFromRelease: RegExp =
   /^(?:docs|examples)\/|^test\/.*\.(?:ts|mjs)$|^packages\/\w+\/src\/(?:.*\.test\.ts$|(?:.*\/)?testing\/)/;
 const takenFromBuild = ['node_modules', 'dist', 'proto', 'packages/kvd/bin', 'packages/kvctl/bin'];
 

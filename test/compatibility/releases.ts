@@ -6,14 +6,13 @@
 export interface Release {
   readonly version: string;
   readonly commit: string;
-  readonly files: readonly string[];
+  /** The exact number of tests that pass in each file, so that none is lost unnoticed. */
+  readonly files: Readonly<Record<string, number>>;
   /** Tests in these files that are not run, because they use internals or inject slow faults. */
   readonly omitted: readonly string[];
   /** Text to replace in its tests and pages: our own messages and internal names may change, and a test may have a bug. */
   readonly renamed: Readonly<Record<string, string>>;
   readonly exceptions: readonly Exception[];
-  /** The exact number of tests that pass, so that none is lost unnoticed. */
-  readonly passed: number;
 }
 
 /** A test that must fail. The upgrade guides list each of these changes. */
@@ -26,8 +25,11 @@ export interface Exception {
   readonly reason: string;
 }
 
-const testsIn = (directory: string, names: string): string[] =>
-  names.split(' ').map((name) => `${directory}/${name}.test.ts`);
+/** Parses a list of `NAME:COUNT`. */
+function testsIn(directory: string, list: string): Release['files'] {
+  const entries = list.split(' ').map((entry) => entry.split(':'));
+  return Object.fromEntries(entries.map(([name, count]) => [`${directory}/${name}.test.ts`, Number(count)]));
+}
 
 const keepsSlot = 'a handler that timed out ran in addition to `concurrency`, and now keeps its slot for 10 s';
 const releasesSlot = 'a handler that timed out releases its slot after 10 s, so that later work runs as in 0.10.0';
@@ -55,33 +57,57 @@ const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease'
 /** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
 export const releases: readonly Release[] = [
   {
-    version: '0.13.0',
-    commit: '650738c3',
-    files: [
-      ...testsIn('packages/client/src', 'locks/with-lock values/atomically values/value-updates values/values'),
-      ...testsIn('packages/quorate/src', 'blocked-lock contract/calls contract/write-order embedded-order quorate'),
-      ...testsIn('packages/recipes/src', 'cache fastify-session keyv pubsub queue queue/controls queue/history'),
-      ...testsIn('packages/recipes/src', 'rate-limiter scheduler'),
-      ...testsIn('test/e2e', 'client/client-docs recipes/integrations recipes/scheduler'),
-    ],
+    version: '0.14.0',
+    commit: 'd4a212bf',
+    files: {
+      ...testsIn('packages/client/src', 'admin/auth:4 calls/login:14 calls/prefixing-caller:13 client:36 kv/txn:5'),
+      ...testsIn('packages/client/src', 'leases/lease:27 locks/election:8 locks/lock-ticket:30 locks/mutex:21'),
+      ...testsIn('packages/client/src', 'locks/session:7 locks/with-lock:22 space/mirror:4 values/atomic-ranges:23'),
+      ...testsIn('packages/client/src', 'values/atomically:30 values/get-many:12 values/put-many:4'),
+      ...testsIn('packages/client/src', 'values/value-ranges:15 values/value-updates:37 values/values:36'),
+      ...testsIn('packages/client/src', 'watches/store-check:5 watches/watch:45'),
+      ...testsIn('packages/quorate/src', 'blocked-lock:2 contract/calls:648 contract/write-order:6 embedded-order:30'),
+      ...testsIn('packages/quorate/src', 'quorate:53'),
+      ...testsIn('packages/recipes/src', 'cache:30 fastify-session:6 keyv:4 pubsub:15 queue:107 queue/controls:34'),
+      ...testsIn('packages/recipes/src', 'queue/history:38 rate-limiter:12 scheduler:46'),
+      ...testsIn('test', 'e2e/client/client-docs:46 e2e/client/quiet-watch:3 e2e/recipes/integrations:57'),
+      ...testsIn('test', 'e2e/recipes/scheduler:11'),
+    },
     omitted: [
+      'retries reports a client-side error such as an invalid certificate',
       'a logger without `with`, such as console, gets each message with all its fields',
       "NestJS's logger gets one message per event",
       'another logger without `info` gets the fields separately',
       'sessions and cached values stay available while the leader is killed',
     ],
     renamed: { ...publicValues, ...publicOpen },
+    exceptions: [
+      {
+        test: 'an aborted scan or watch yields nothing more, but a canceled watch finishes its revision',
+        failure: 'instead of rejecting',
+        kind: 'corrected result',
+        reason: 'an aborted watch of values ended inside a transaction, and now finishes it as in 0.13.0',
+      },
+    ],
+  },
+  {
+    version: '0.13.0',
+    commit: '650738c3',
+    files: {
+      ...testsIn('test', 'e2e/client/client-docs:45'),
+    },
+    omitted: [],
+    renamed: {},
     exceptions: [],
-    passed: 1_252,
   },
   {
     version: '0.12.0',
     commit: 'bb35fb4c',
-    files: [
-      ...testsIn('packages/quorate/src', 'embedded-order'),
-      ...testsIn('packages/recipes/src', 'pubsub socket.io'),
-      ...testsIn('test/e2e', 'client/client-docs recipes/pubsub'),
-    ],
+    files: {
+      ...testsIn('packages/quorate/src', 'embedded-order:12'),
+      ...testsIn('packages/recipes/src', 'pubsub:12 socket.io:1'),
+      ...testsIn('test', 'e2e/client/client-docs:45 e2e/recipes/pubsub:5'),
+    },
     omitted: [],
     renamed: publicOpen,
     exceptions: [
@@ -92,25 +118,18 @@ export const releases: readonly Release[] = [
         reason: 'a slow subscriber discarded messages that it had already received',
       },
     ],
-    passed: 75,
   },
   {
     version: '0.11.0',
     commit: 'ab931549',
-    files: [
-      ...testsIn('packages/client/src', 'admin/auth calls/login calls/prefixing-caller client'),
-      ...testsIn('packages/client/src', 'kv/txn leases/lease space/mirror watches/store-check watches/watch'),
-      ...testsIn('packages/client/src/locks', 'election lock-ticket mutex session'),
-      ...testsIn('packages/client/src/values', 'atomically value-updates values'),
-      ...testsIn('packages/quorate/src', 'auth await-using contract/buffers fake-timers history'),
-      ...testsIn('packages/quorate/src', 'ports shared standby tracing'),
-      ...testsIn('packages/recipes/src', 'metrics queue queue/tracing'),
-      ...testsIn('test', 'standard-schema e2e/client-docs e2e/recipe-calls'),
-    ],
-    omitted: [
-      'retries reports a client-side error such as an invalid certificate',
-      'keeps only the strings of a trace context',
-    ],
+    files: {
+      ...testsIn('packages/client/src', 'values/atomically:29 values/values:33'),
+      ...testsIn('packages/quorate/src', 'auth:2 await-using:5 contract/buffers:335 fake-timers:3 history:11 ports:23'),
+      ...testsIn('packages/quorate/src', 'shared:15 standby:2 tracing:2'),
+      ...testsIn('packages/recipes/src', 'metrics:3 queue:74 queue/tracing:2'),
+      ...testsIn('test', 'e2e/client-docs:41 e2e/recipe-calls:9 standard-schema:7'),
+    },
+    omitted: ['keeps only the strings of a trace context'],
     renamed: { ...publicValues, ...ttlMessage, ...memberStartup, ...orderedValues },
     exceptions: [
       {
@@ -132,18 +151,24 @@ export const releases: readonly Release[] = [
         reason: releasesSlot,
       },
     ],
-    passed: 836,
   },
   {
     version: '0.10.0',
     commit: 'af4bd500',
-    files: [
-      ...testsIn('packages/client/src', 'atomically auth client election lease login mirror mutex session txn'),
-      ...testsIn('packages/client/src', 'value-updates watch with-lock'),
-      ...testsIn('packages/quorate/src', 'auth await-using fake-timers ports quorate shared standby tracing'),
-      ...testsIn('packages/recipes/src', 'cache queue queue/tracing rate-limiter'),
-      ...testsIn('test', 'standard-schema e2e/client-docs e2e/first-release e2e/integrations e2e/scheduler'),
-    ],
+    files: {
+      ...testsIn(
+        'packages/client/src',
+        'atomically:29 auth:4 client:36 election:8 lease:26 login:10 mirror:3 mutex:15',
+      ),
+      ...testsIn('packages/client/src', 'session:7 txn:5 value-updates:18 watch:44 with-lock:18'),
+      ...testsIn('packages/quorate/src', 'auth:1 await-using:4 fake-timers:3 ports:23 quorate:59 shared:10 standby:2'),
+      ...testsIn('packages/quorate/src', 'tracing:6'),
+      ...testsIn('packages/recipes/src', 'cache:19 queue:36 queue/tracing:1 rate-limiter:8'),
+      ...testsIn(
+        'test',
+        'e2e/client-docs:45 e2e/first-release:4 e2e/integrations:55 e2e/scheduler:9 standard-schema:7',
+      ),
+    },
     omitted: [
       'retries reports a client-side error such as an invalid certificate',
       'a logger without `with`, such as console, gets each message with all its fields',
@@ -183,16 +208,15 @@ export const releases: readonly Release[] = [
         reason: keepsSlot,
       },
     ],
-    passed: 515,
   },
   {
     // Its client tests compare the wording of many messages, and 0.10.0 has the same cases.
     version: '0.9.0',
     commit: '514571d9',
-    files: [
-      ...testsIn('packages/parts/src', 'cache'),
-      ...testsIn('test/e2e', 'client-docs neighbours queue scheduler'),
-    ],
+    files: {
+      ...testsIn('packages/parts/src', 'cache:10'),
+      ...testsIn('test', 'e2e/client-docs:43 e2e/neighbours:52 e2e/queue:3 e2e/scheduler:6'),
+    },
     omitted: [
       'sessions and cached values are there while the leader is killed',
       'jobs survive workers and a leader that are killed',
@@ -206,6 +230,5 @@ export const releases: readonly Release[] = [
       'the store (?:fills up|is full)': 'store is running out of space|the store is full',
     },
     exceptions: [],
-    passed: 114,
   },
 ];

@@ -21,6 +21,8 @@ export {
 export type {
   AddOptions,
   DeadJob,
+  HistoryListing,
+  HistoryListOptions,
   Job,
   JobCounts,
   JobError,

@@ -164,6 +164,7 @@ test.for([
   ['0.11.0', 'ab931549'],
   ['0.12.0', 'bb35fb4c'],
   ['0.13.0', '650738c3'],
+  ['0.14.0', 'd4a212bf'],
 ] as const)(
   'a fleet of %s is upgraded one replica at a time under writes, and then hands a seat over',
   async ([, commit], { skip }) => {

@@ -1,6 +1,6 @@
 /**
  * Runs the public API tests and the documented examples of earlier releases, from git history,
- * against the current build. It fails without that history.
+ * against the current build, except those that are identical to today's. It fails without that history.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
@@ -9,14 +9,20 @@ import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import type { JsonTestResults } from 'vitest/reporters';
+import { changedTests } from '../../compatibility/changed-tests.ts';
 import { assemble } from '../../compatibility/checkout.ts';
 import { type Release, releases } from '../../compatibility/releases.ts';
 
+type FileResult = JsonTestResults['testResults'][number];
+
 const config = fileURLToPath(new URL('../../compatibility/vitest.config.ts', import.meta.url));
 
-async function runTests({ files, omitted }: Release, directory: string): Promise<JsonTestResults> {
+async function runTests(release: Release, files: readonly string[], directory: string): Promise<FileResult[]> {
+  // Without a list of files, Vitest would run all.
+  if (files.length === 0) return [];
+  assemble(release, directory);
   const report = join(directory, 'report.json');
-  const titles = omitted.map((title) => title.replace(/[^\w ]/g, '\\$&'));
+  const titles = release.omitted.map((title) => title.replace(/[^\w ]/g, '\\$&'));
   const options = [
     '--config',
     config,
@@ -34,7 +40,7 @@ async function runTests({ files, omitted }: Release, directory: string): Promise
     onTestFinished(() => void child.kill());
   });
   try {
-    return JSON.parse(readFileSync(report, 'utf8'));
+    return JSON.parse(readFileSync(report, 'utf8')).testResults;
   } catch (cause) {
     throw new Error(`vitest wrote no report:\n${output}`, { cause });
   }
@@ -43,22 +49,22 @@ async function runTests({ files, omitted }: Release, directory: string): Promise
 test.for(releases)('the tests of $version pass', { timeout: 900_000 }, async (release) => {
   const directory = realpathSync(mkdtempSync(join(tmpdir(), 'quorate-release-')));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  assemble(release, directory);
-  const { testResults } = await runTests(release, directory);
+  const files = changedTests(release.commit, Object.keys(release.files));
+  const results = await runTests(release, files, directory);
 
-  const tests = testResults.flatMap(({ assertionResults }) => assertionResults);
+  const tests = results.flatMap(({ assertionResults }) => assertionResults);
   const failed = tests.filter(({ status }) => status === 'failed');
   const notRun = tests.filter(({ status }) => status !== 'failed' && status !== 'passed');
+  // A file has a message if it could not be loaded or one of its hooks failed.
+  const outcomeOf = ({ message, assertionResults }: FileResult): string | number =>
+    message || assertionResults.filter(({ status }) => status === 'passed').length;
   expect({
-    // A file has a message if it could not be loaded or one of its hooks failed.
-    files: Object.fromEntries(testResults.map(({ name, message }) => [relative(directory, name), message])),
+    files: Object.fromEntries(results.map((result) => [relative(directory, result.name), outcomeOf(result)])),
     failed: Object.fromEntries(failed.map(({ fullName, failureMessages }) => [fullName, failureMessages?.[0]])),
-    notRun: notRun.map(({ fullName }) => fullName).sort(),
-    passed: tests.length - failed.length - notRun.length,
+    notRun: notRun.map(({ fullName }) => fullName).filter((name) => !release.omitted.includes(name)),
   }).toEqual({
-    files: Object.fromEntries(release.files.map((file) => [file, ''])),
+    files: Object.fromEntries(files.map((file) => [file, release.files[file]])),
     failed: Object.fromEntries(release.exceptions.map((one) => [one.test, expect.stringContaining(one.failure)])),
-    notRun: release.omitted.toSorted(),
-    passed: release.passed,
+    notRun: [],
   });
 });
