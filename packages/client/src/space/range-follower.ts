@@ -5,15 +5,16 @@
  */
 
 import { type Clock, sleep, type Timer } from '@quorate/base';
-import { KvError, type ResponseHeader } from '@quorate/proto';
+import { EventEventType, KvError, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
 import { ClosedError } from '../common/errors.ts';
 import { retryDelayMs } from '../common/retry-delay.ts';
 import { type Limits, within } from '../common/time-limits.ts';
-import type { KeyRange } from '../kv/ranges.ts';
+import type { GetOptions, KeyRange } from '../kv/ranges.ts';
 import { areFromDifferentClusters } from '../watches/store-check.ts';
 import type { Watcher } from '../watches/watch.ts';
+import { WatchState } from '../watches/watch-state.ts';
 import type { Space } from './space.ts';
 
 /** The state that a {@link RangeFollower} keeps current. */
@@ -65,6 +66,10 @@ export class RangeFollower {
   readonly #options: RangeFollowerOptions;
   /** The consumer has every change up to this revision; undefined when it has to reload. */
   #revision: number | undefined;
+  /** A read found the range the same at this revision as at `#revision`, if that is lower. */
+  #unchangedRevision = 0;
+  /** The value of `#revision` whose comparison with the store is running, or has found a difference. */
+  #comparedRevision: number | undefined;
   /** Header of the latest response. */
   #header: ResponseHeader | undefined;
   /** `Caller.storeReplacedAtMs` as of the last complete load. */
@@ -82,6 +87,8 @@ export class RangeFollower {
   /** Loads the consumer's state. `follow` does this itself unless it was done before. */
   async load(call: CallOptions): Promise<void> {
     this.#revision = undefined;
+    this.#unchangedRevision = 0;
+    this.#comparedRevision = undefined;
     while (this.#revision === undefined) {
       try {
         const storeReplacedAtMs = this.#space.kv.storeReplacement?.atMs ?? 0;
@@ -125,8 +132,8 @@ export class RangeFollower {
       const known = this.#revision ?? 0;
       const { revision } = await this.currentHeader({ signal, timeoutMs: Number.POSITIVE_INFINITY });
       // The cluster was wiped or restored.
-      if (revision < known || this.#isStoreReplaced) this.#revision = undefined;
-      while (this.#revision === undefined || this.#revision < revision) {
+      if (revision < known || this.#isStoreReplaced) this.#reload();
+      while (this.#revision === undefined || Math.max(this.#revision, this.#unchangedRevision) < revision) {
         await this.#requestProgress();
         signal.throwIfAborted();
       }
@@ -161,6 +168,12 @@ export class RangeFollower {
     return end === undefined ? { prefix: true } : { end };
   }
 
+  /** Makes `follow` reload the consumer. */
+  #reload(): void {
+    this.#revision = undefined;
+    this.#watcher?.cancel();
+  }
+
   /** Reloads, unless a watch can resume at the consumer's revision. */
   async #catchUp(): Promise<void> {
     const { readTimeoutMs: timeoutMs, signal } = this.#options;
@@ -186,6 +199,7 @@ export class RangeFollower {
     const watcher = this.#space.watch(prefix, { ...this.#range, ...options });
     const stalls = new StallDetector(watcher, Ticker.of(this.#space.clock, progressIntervalMs));
     this.#watcher = watcher;
+    let events: WatchEvent[] = [];
     try {
       for await (const update of watcher) {
         stalls.suspend();
@@ -193,10 +207,16 @@ export class RangeFollower {
         // The member lags behind the consumer, or has lost its data.
         if (header.revision < revision || this.#revision === undefined) return 'replace';
         this.#header = header;
-        const events = update.kind === 'events' ? update.events.filter(({ kv }) => kv.modRevision > revision) : [];
-        const applied = events.length > 0 ? this.#consumer.apply(events) : undefined;
-        if (applied instanceof Promise) await applied;
-        this.#reach(update.kind === 'events' ? update.events.at(-1)!.kv.modRevision : header.revision);
+        if (update.kind === 'events')
+          events = events.concat(update.events.filter(({ kv }) => kv.modRevision > revision));
+        const reached = update.kind === 'events' ? update.events.at(-1)!.kv.modRevision : header.revision;
+        // `sync` has already reported these keys as absent, so their creation waits for their deletion.
+        if (reached >= this.#unchangedRevision || addedKeyCount(events) === 0) {
+          const applied = events.length > 0 ? this.#consumer.apply(events) : undefined;
+          events = [];
+          if (applied instanceof Promise) await applied;
+          if (reached > this.#revision) this.#reach(reached);
+        }
         stalls.resume();
       }
     } catch (error) {
@@ -206,6 +226,7 @@ export class RangeFollower {
     } finally {
       stalls.end();
     }
+    if (this.#revision === undefined) return 'replace';
     return stalls.isStalled ? 'stalled' : 'closed';
   }
 
@@ -216,6 +237,7 @@ export class RangeFollower {
   #requestProgress(): Promise<void> {
     if (this.#wait === undefined) {
       this.#watcher?.requestProgress();
+      if (this.#watcher instanceof WatchState && this.#watcher.lacksProgress) void this.#compare();
       const reached = new AbortController();
       const over = sleep(this.#space.clock, syncPollMs, reached.signal).then(() => {
         this.#wait = undefined;
@@ -225,9 +247,34 @@ export class RangeFollower {
     return this.#wait.over;
   }
 
+  /**
+   * Stands in for a progress response: the consumer is current if no key was modified after its
+   * revision, and the number of keys is the same. Otherwise, an event is on its way.
+   */
+  async #compare(): Promise<void> {
+    const revision = this.#revision;
+    if (revision === undefined || revision === this.#comparedRevision) return;
+    this.#comparedRevision = revision;
+    const { prefix, readTimeoutMs: timeoutMs, signal } = this.#options;
+    const read = (options: GetOptions) =>
+      this.#space.kv.get(prefix, { ...this.#range, ...options }, { timeoutMs, signal });
+    try {
+      const [before, now] = await Promise.all([
+        read({ revision, countOnly: true }),
+        read({ minModRevision: revision + 1, limit: 1, keysOnly: true }),
+      ]);
+      // `count` ignores the revision filter.
+      if (revision !== this.#revision || now.kvs.length > 0 || now.count !== before.count) return;
+      this.#unchangedRevision = now.header.revision;
+      this.#wait?.reached.abort();
+    } catch (error) {
+      // After any other error, the next poll of `sync` retries.
+      if (isCompacted(error) && revision === this.#revision) this.#reload();
+    }
+    this.#comparedRevision = undefined;
+  }
+
   #reach(revision: number): void {
-    // A lagging member reports the same revision repeatedly.
-    if (revision === this.#revision) return;
     this.#revision = revision;
     this.#wait?.reached.abort();
   }
@@ -235,6 +282,12 @@ export class RangeFollower {
 
 export function isCompacted(error: unknown): boolean {
   return error instanceof KvError && error.code === 'compacted';
+}
+
+/** Returns how many more keys the events create than they delete. */
+function addedKeyCount(events: readonly WatchEvent[]): number {
+  const deletes = events.filter(({ type }) => type === EventEventType.DELETE);
+  return events.filter(({ kv }) => kv.createRevision === kv.modRevision).length - deletes.length;
 }
 
 /** Cancels a watch on a hung member, which ignores progress requests and would never fail. */

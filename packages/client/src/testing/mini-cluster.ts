@@ -266,7 +266,8 @@ export class MiniCluster {
     if (sortTarget === RangeRequestSortTarget.CREATE) kvs.sort((a, b) => a.createRevision - b.createRevision);
     if (sortOrder === RangeRequestSortOrder.DESCEND) kvs.reverse();
     const count = kvs.length;
-    const more = limit > 0 && count > limit;
+    kvs = kvs.filter((kv) => kv.modRevision >= request.minModRevision);
+    const more = limit > 0 && kvs.length > limit;
     if (more) kvs = kvs.slice(0, limit);
     if (keysOnly) kvs = kvs.map((kv) => ({ ...kv, value: Buffer.alloc(0) }));
     return RangeResponse.create({ header: this.#header(), kvs, count, more });

@@ -24,6 +24,8 @@ interface ServedWatch {
 interface Served {
   readonly stream: FakeStream;
   readonly watches: Map<bigint, ServedWatch>;
+  /** The ids of compacted watches that the client has yet to cancel. */
+  readonly compacted: Set<bigint>;
   nextId: bigint;
   /** Whether the stream is broken, and its client has not noticed yet. */
   isSevered: boolean;
@@ -49,6 +51,15 @@ export class WatchMembers {
   losesCompactedDeletes = false;
   /** Behaves like etcd 3.4.23, which responds to every progress request immediately, even ahead of events. */
   sendsEarlyProgress = false;
+  /** Behaves like etcd's gRPC proxy, which does not support progress requests. */
+  ignoresProgress = false;
+  /** Behaves like etcd, which keeps a compacted watch until it is canceled, and sends no progress until then. */
+  keepsCompactedWatches = false;
+  /**
+   * Behaves like etcd's gRPC proxy, which confirms some watches ahead of earlier ones. Returns a
+   * promise to delay the create response, and the watch's events, until it resolves.
+   */
+  delaysCreate: (request: WatchCreateRequest) => Promise<void> | undefined = () => undefined;
   compactRevision = 0;
   clusterId = 1n;
   readonly #history = new Map<number, readonly Event[]>();
@@ -162,7 +173,7 @@ export class WatchMembers {
 
   /** Serves one Watch stream. */
   serve(stream: FakeStream): void {
-    const served: Served = { stream, watches: new Map(), nextId: 0n, isSevered: false };
+    const served: Served = { stream, watches: new Map(), compacted: new Set(), nextId: 0n, isSevered: false };
     this.#served.add(served);
     stream.onCancel = () => this.#served.delete(served);
     stream.onRequest = (bytes) => {
@@ -173,12 +184,17 @@ export class WatchMembers {
       const { createRequest, cancelRequest, progressRequest } = WatchRequest.decode(bytes);
       const header = this.#header(stream);
       if (createRequest !== undefined) this.#create(served, createRequest);
-      const responds = this.sendsEarlyProgress || (served.watches.size > 0 && !this.holdsEvents);
-      if (progressRequest !== undefined && responds) send(stream, { header, watchId: -1n });
+      if (progressRequest !== undefined && this.#sendsProgress(served)) send(stream, { header, watchId: -1n });
+      if (cancelRequest !== undefined) served.compacted.delete(cancelRequest.watchId);
       if (cancelRequest !== undefined && served.watches.delete(cancelRequest.watchId)) {
         send(stream, { header, watchId: cancelRequest.watchId, canceled: true });
       }
     };
+  }
+
+  #sendsProgress({ watches, compacted }: Served): boolean {
+    if (this.sendsEarlyProgress) return true;
+    return watches.size > 0 && compacted.size === 0 && !this.holdsEvents && !this.ignoresProgress;
   }
 
   #create(served: Served, request: WatchCreateRequest): void {
@@ -193,14 +209,20 @@ export class WatchMembers {
     served.nextId += 1n;
     const next = request.startRevision === 0 ? header.revision + 1 : request.startRevision;
     const watch: ServedWatch = { id, request, next };
-    served.watches.set(id, watch);
-    send(stream, { header, watchId: id, created: true });
-    if (next <= this.compactRevision && !this.losesCompactedDeletes) this.#cancelCompacted(served, watch);
-    else this.#give(served, watch);
+    const accept = (): void => {
+      served.watches.set(id, watch);
+      send(stream, { header, watchId: id, created: true });
+      if (next <= this.compactRevision && !this.losesCompactedDeletes) this.#cancelCompacted(served, watch);
+      else this.#give(served, watch);
+    };
+    const delay = this.delaysCreate(request);
+    if (delay === undefined) accept();
+    else void delay.then(accept);
   }
 
-  #cancelCompacted({ stream, watches }: Served, { id }: ServedWatch): void {
+  #cancelCompacted({ stream, watches, compacted }: Served, { id }: ServedWatch): void {
     watches.delete(id);
+    if (this.keepsCompactedWatches) compacted.add(id);
     send(stream, { watchId: id, canceled: true, compactRevision: this.compactRevision });
   }
 

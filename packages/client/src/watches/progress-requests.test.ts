@@ -1,5 +1,5 @@
 import { ResponseHeader, WatchResponse } from '@quorate/proto';
-import { expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { CompactedError } from '../common/errors.ts';
 import { fakeClient } from '../testing/fake-client.ts';
 import { WatchMembers } from '../testing/watch-members.ts';
@@ -80,4 +80,90 @@ test.each(['watch', 'client'])('leaves no timer after the %s is closed', async (
   else client.close();
   await clock.run(1);
   expect(clock.timerCount).toBe(0);
+});
+
+test('a quiet watch resumes after a compaction although each stream lasts only seconds', async () => {
+  const { members, watcher, reconnect } = await setUp();
+  members.commit('other');
+  const revision = members.commit('other');
+  await reconnect();
+  members.compactRevision = revision;
+  await reconnect();
+  members.commit('quiet');
+  expect(await watcher.next()).toMatchObject(eventAt(4));
+});
+
+test('a quiet watch advances after another watch of its stream was compacted', async () => {
+  const { clock, client, members, watcher, reconnect } = await setUp();
+  members.keepsCompactedWatches = true;
+  members.compactRevision = members.commit('other');
+  await expect(client.watch('other', { startRevision: 1 }).next()).rejects.toThrow(CompactedError);
+  const revision = members.commit('other');
+  await clock.run(31_000);
+  members.compactRevision = revision;
+  await reconnect();
+  members.commit('quiet');
+  expect(await watcher.next()).toMatchObject(eventAt(4));
+});
+
+test('a reader gets a later progress response instead of one that predates its watch', async () => {
+  const { clock, client, members } = await setUp();
+  const revision = members.commit('past');
+  members.holdsEvents = true;
+  await clock.run(100_000);
+  const late = client.watch('past', { startRevision: revision });
+  late.requestProgress();
+  await clock.run(1);
+  const header = ResponseHeader.create({ revision });
+  members.streams[0]!.send(WatchResponse.encode(WatchResponse.create({ header, watchId: -1n })));
+  await clock.run(1);
+  members.holdsEvents = false;
+  members.deliver();
+  await clock.run(30_000);
+  expect(await late.next()).toMatchObject(eventAt(revision));
+  expect(await late.next()).toMatchObject({ value: { kind: 'progress', header: { revision } } });
+});
+
+test('a watch that started in the past gets progress on an idle store after ignored requests', async () => {
+  const { clock, client, members } = await setUp();
+  const revision = members.commit('other');
+  members.holdsEvents = true;
+  await clock.run(100_000);
+  members.holdsEvents = false;
+  const late = client.watch('past', { startRevision: revision });
+  late.requestProgress();
+  const onUpdate = vi.fn();
+  void late.next().then(onUpdate);
+  await clock.run(100);
+  expect(onUpdate.mock.calls).toMatchObject([[{ value: { kind: 'progress', header: { revision } } }]]);
+});
+
+describe('on a server whose progress responses overtake events', () => {
+  test('a requested response reports only the revision reached, and the watch skips nothing', async () => {
+    const { members, watcher, reconnect } = await setUp({ sendsEarlyProgress: true });
+    members.holdsEvents = true;
+    members.commit('quiet');
+    watcher.requestProgress();
+    expect(await watcher.next()).toMatchObject({ value: { kind: 'progress', header: { revision: 1 } } });
+    await reconnect();
+    members.commit('quiet');
+    expect(await watcher.next()).toMatchObject(eventAt(2));
+  });
+
+  test('progressNotify advances a watch, and the stream sends no periodic requests', async () => {
+    const { clock, client, members, watcher, reconnect } = await setUp({ sendsEarlyProgress: true });
+    const notified = client.watch('quiet', { progressNotify: true });
+    watcher.cancel();
+    await clock.run(1);
+    const onRequest = vi.spyOn(members.streams[0]!, 'onRequest');
+    const revision = members.commit('other');
+    members.notifyProgress();
+    await clock.run(100_000);
+    expect(onRequest).not.toHaveBeenCalled();
+    members.compactRevision = revision;
+    await reconnect();
+    members.commit('quiet');
+    expect(await notified.next()).toMatchObject({ value: { kind: 'progress', header: { revision } } });
+    expect(await notified.next()).toMatchObject(eventAt(3));
+  });
 });

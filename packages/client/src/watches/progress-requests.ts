@@ -15,19 +15,31 @@ export interface WatchOrigin {
   readonly revision: number;
 }
 
+/**
+ * What a progress response says about a watch: that it is caught up, nothing because the response
+ * may predate the watch, or nothing because the server's responses overtake events.
+ */
+export type Coverage = 'covered' | 'stale' | 'unordered';
+
+/** The first periodic request is early, because a proxy may end idle streams before the interval. */
+const firstDelayMs = 1_000;
 const intervalMs = 30_000;
+/** How long a stream's first response may take before the server counts as ignoring requests. */
+const firstResponseTimeoutMs = 1_000;
 
 export class ProgressRequests {
   readonly #call: BidiCall<WatchRequest, WatchResponse>;
   readonly #clock: Clock;
-  /** True until the stream's first response, which reveals whether the server ignored the probe. */
-  #isProbing = true;
+  /** The stream's first response reveals whether the server's progress responses follow its events. */
+  #state: 'probing' | 'ordered' | 'unordered' = 'probing';
   /** True if a request waits for the end of the probe, whose response would look the same. */
   #isDeferred = false;
   /** True if the stream's latest request was for progress, and was sent by the code that is still running. */
   #isJustSent = false;
   #requestCount = 0;
-  #responseCount = 0;
+  /** Lower bound on the ordinal of the request that caused the latest response. */
+  #respondedCount = 0;
+  #firstRequestAtMs = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined;
 
   /**
@@ -40,15 +52,21 @@ export class ProgressRequests {
     call.send({ progressRequest: {} });
   }
 
+  /** True if responses prove nothing, as on old etcd, or if none has arrived, as through etcd's gRPC proxy. */
+  get isUnavailable(): boolean {
+    if (this.#state === 'unordered') return true;
+    return this.#respondedCount === 0 && this.#clock.nowMs() - this.#firstRequestAtMs >= firstResponseTimeoutMs;
+  }
+
   /** Requests progress. Consecutive synchronous calls share one request. */
   request(): void {
-    if (this.#isProbing) this.#isDeferred = true;
-    if (this.#isProbing || this.#isJustSent) return;
+    if (this.#state === 'probing') this.#isDeferred = true;
+    if (this.#state === 'probing' || this.#isJustSent) return;
     this.#isJustSent = true;
     microtask(() => {
       this.#isJustSent = false;
     });
-    this.#requestCount++;
+    if (this.#requestCount++ === 0) this.#firstRequestAtMs = this.#clock.nowMs();
     this.#call.send({ progressRequest: {} });
   }
 
@@ -59,36 +77,39 @@ export class ProgressRequests {
   }
 
   createReceived(): void {
-    if (!this.#isProbing) return;
-    this.#schedule();
-    this.#endProbe();
+    if (this.#state !== 'probing') return;
+    this.#schedule(firstDelayMs);
+    this.#endProbe('ordered');
   }
 
   progressReceived(): void {
-    if (this.#isProbing) this.#endProbe();
-    else this.#responseCount++;
+    if (this.#state === 'probing') this.#endProbe('unordered');
+    else this.#respondedCount++;
   }
 
   /**
-   * Returns true if the server produced the latest progress response, for `revision`, after it had
-   * created the watch. In etcd, a create response can overtake an earlier progress response.
+   * Classifies the latest progress response, for `revision`. It covers a watch only if the server
+   * produced it after creating the watch. In etcd, a create response can overtake an earlier one.
    */
-  covers(origin: WatchOrigin, revision: number): boolean {
-    return revision > origin.revision || this.#responseCount > origin.requestCount;
+  coverage(origin: WatchOrigin, revision: number): Coverage {
+    if (this.#state === 'unordered') return 'unordered';
+    // Servers ignore some requests, so the count of responses alone would lag more and more.
+    if (revision > origin.revision) this.#respondedCount = Math.max(this.#respondedCount, origin.requestCount + 1);
+    return this.#respondedCount > origin.requestCount ? 'covered' : 'stale';
   }
 
   close(): void {
     this.#timer?.cancel();
   }
 
-  #endProbe(): void {
-    this.#isProbing = false;
+  #endProbe(state: 'ordered' | 'unordered'): void {
+    this.#state = state;
     if (this.#isDeferred) this.request();
   }
 
-  #schedule(): void {
-    this.#timer = this.#clock.after(intervalMs, () => {
-      this.#schedule();
+  #schedule(delayMs: number): void {
+    this.#timer = this.#clock.after(delayMs, () => {
+      this.#schedule(intervalMs);
       this.request();
     });
   }

@@ -13,10 +13,13 @@ import type { WatchEvent } from '../calls/api.ts';
 import { toInt64 } from '../common/check-options.ts';
 import { ClosedError } from '../common/errors.ts';
 import { Mailbox } from '../common/mailbox.ts';
+import type { Coverage } from './progress-requests.ts';
 import type { Watcher, WatchOptions, WatchUpdate } from './watch.ts';
 
 /** A watch's interface to its shared stream. */
 export interface WatchHost {
+  /** True if progress requests on the current stream do not advance its watches. */
+  readonly lacksProgress: boolean;
   /** Suspends the watch because its buffer is full, until {@link drained} is called. */
   full(watch: WatchState): void;
   drained(watch: WatchState): void;
@@ -80,6 +83,11 @@ export class WatchState implements Watcher {
     return this.#wantsProgress;
   }
 
+  /** True if `requestProgress` does not advance the watch on its current stream. */
+  get lacksProgress(): boolean {
+    return this.#host.lacksProgress;
+  }
+
   /** The newest header that the watch has seen, or undefined before a member has accepted it. */
   get newest(): ResponseHeader | undefined {
     return this.#newest;
@@ -102,7 +110,9 @@ export class WatchState implements Watcher {
 
   /** Records that a member accepted the watch. */
   accept(header: ResponseHeader | undefined): void {
-    const known = this.#see(header);
+    // When etcd's gRPC proxy confirms a watch itself, it echoes the start revision, which the store may not have reached.
+    const isEcho = header?.clusterId === 0n && header.revision === this.#nextRevision;
+    const known = isEcho ? header : this.#see(header);
     // Pin "now" to a revision, so that the watch misses nothing when it resumes.
     if (this.#nextRevision === 0) this.#nextRevision = known.revision + 1;
     if (this.#wasCreated) return;
@@ -121,13 +131,15 @@ export class WatchState implements Watcher {
     this.#take(header, this.#completeRevisions(response));
   }
 
-  /** Handles a stream-wide progress response. The resume revision advances only if it is known to cover this watch. */
-  streamProgress(header: ResponseHeader | undefined, isCovered: boolean): void {
-    const known = this.#see(header);
-    if (isCovered) this.#moveTo(known.revision + 1);
-    if (!this.#wantsProgress) return;
+  /** Handles a stream-wide progress response. The reader is never told of a revision that the watch may not have reached. */
+  streamProgress(header: ResponseHeader, coverage: Coverage): void {
+    this.#see(header);
+    if (coverage === 'covered') this.#moveTo(header.revision + 1);
+    const revision = Math.min(header.revision, this.#nextRevision - 1);
+    // After a stale response, another request gets a better one.
+    if (!this.#wantsProgress || (coverage === 'stale' && revision < header.revision)) return;
     this.#wantsProgress = false;
-    this.#enqueue({ kind: 'progress', header: known });
+    this.#enqueue({ kind: 'progress', header: { ...header, revision } });
   }
 
   /** Discards incomplete fragments when the watch leaves its stream. */

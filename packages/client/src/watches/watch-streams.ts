@@ -4,11 +4,9 @@
  * one at their resume revisions. A request above a server's size limit ends its whole stream, so a
  * watch with a very large key gets a dedicated stream.
  *
- * Create responses are matched to requests by order, because a rejection carries no watch id. A
- * watch with a slow reader is canceled on the member and recreated later with a new id; responses
+ * A watch with a slow reader is canceled on the member and recreated later with a new id; responses
  * for its old id are dropped.
  */
-import { Fifo, type Timer } from '@quorate/base';
 import {
   KvError,
   kvErrorCodeOf,
@@ -22,13 +20,8 @@ import {
 import { isConnectionLost } from '../calls/bidi.ts';
 import type { BidiCall, Caller } from '../calls/caller.ts';
 import type { Bytes } from '../common/bytes.ts';
-import {
-  CompactedError,
-  deadlineError,
-  endedByMember,
-  StoreReplacedError,
-  WatchCanceledError,
-} from '../common/errors.ts';
+import { CompactedError, endedByMember, StoreReplacedError, WatchCanceledError } from '../common/errors.ts';
+import { CreateRequests } from './create-requests.ts';
 import { ProgressRequests, type WatchOrigin } from './progress-requests.ts';
 import { areFromDifferentClusters, StoreCheck } from './store-check.ts';
 import { parseWatchOptions, type Watcher, type WatchOptions, watchRequest } from './watch.ts';
@@ -36,9 +29,11 @@ import { type WatchHost, WatchState } from './watch-state.ts';
 
 type Call = BidiCall<WatchRequest, WatchResponse>;
 
-interface PendingCreate {
-  watch: WatchState | undefined;
-  readonly requestCount: WatchOrigin['requestCount'];
+/** An open stream, with the owners of its two kinds of request. */
+interface OpenStream {
+  readonly call: Call;
+  readonly creates: CreateRequests;
+  readonly progress: ProgressRequests;
 }
 
 interface AcceptedWatch extends WatchOrigin {
@@ -46,9 +41,6 @@ interface AcceptedWatch extends WatchOrigin {
 }
 
 const { watch: watchMethod } = watchService.methods;
-
-/** How long to wait for a create response before moving the watches to another endpoint. */
-const responseTimeoutMs = 5_000;
 
 /**
  * The largest key range that shares a stream. etcd and kvd accept messages of 512 KiB whatever their
@@ -91,20 +83,13 @@ class SharedStream implements WatchHost {
   readonly #caller: Caller;
   readonly #requireLeader: boolean;
   readonly #watches = new Set<WatchState>();
-  /** Create requests that await a response, in order. A withdrawn one has no watch. */
-  #pending = new Fifo<PendingCreate>();
-  readonly #pendingByWatch = new Map<WatchState, PendingCreate>();
   readonly #byId = new Map<bigint, AcceptedWatch>();
   readonly #ids = new Map<WatchState, bigint>();
   /** Endpoints that reported no leader since the last create response. */
   readonly #leaderless = new Set<string>();
   /** True when every endpoint has reported no leader or was unreachable. */
   #isLeaderless = false;
-  #call: Call | undefined;
-  /** Defined whenever `#call` is. */
-  #progress: ProgressRequests | undefined;
-  /** Fires when a create response is overdue. */
-  #overdue: Timer | undefined;
+  #open: OpenStream | undefined;
   #isRunning = false;
   readonly #check: StoreCheck;
   /** Aborts the current stream or connection attempt when no watches remain. */
@@ -114,6 +99,10 @@ class SharedStream implements WatchHost {
     this.#caller = caller;
     this.#requireLeader = requireLeader;
     this.#check = new StoreCheck(caller, (...found) => this.#replaced(...found));
+  }
+
+  get lacksProgress(): boolean {
+    return this.#open?.progress.isUnavailable === true;
   }
 
   add(watch: WatchState): void {
@@ -132,7 +121,7 @@ class SharedStream implements WatchHost {
   }
 
   wantsProgress(): void {
-    this.#progress?.request();
+    this.#open?.progress.request();
   }
 
   left(watch: WatchState): void {
@@ -188,21 +177,17 @@ class SharedStream implements WatchHost {
   }
 
   #begin(call: Call): void {
-    this.#call = call;
-    this.#progress = new ProgressRequests(call, this.#caller.clock);
+    const { clock } = this.#caller;
+    const progress = new ProgressRequests(call, clock);
+    this.#open = { call, progress, creates: new CreateRequests(call, clock, progress) };
     for (const watch of this.#watches) this.#create(watch);
-    if ([...this.#watches].some((watch) => watch.awaitsProgress)) this.wantsProgress();
   }
 
   /** Detaches all watches from a stream that has ended. */
   #forget(): void {
-    this.#call = undefined;
-    this.#progress?.close();
-    this.#progress = undefined;
-    this.#pending = new Fifo();
-    this.#pendingByWatch.clear();
-    this.#overdue?.cancel();
-    this.#overdue = undefined;
+    this.#open?.creates.close();
+    this.#open?.progress.close();
+    this.#open = undefined;
     this.#byId.clear();
     this.#ids.clear();
     this.#check.forget();
@@ -210,26 +195,13 @@ class SharedStream implements WatchHost {
   }
 
   #create(watch: WatchState): void {
-    if (this.#call === undefined || watch.isFull) return;
-    const pending = { watch, requestCount: this.#progress!.createSent() };
-    this.#pending.push(pending);
-    this.#pendingByWatch.set(watch, pending);
-    const createRequest: WatchCreateRequest = watch.createRequest();
-    this.#call.send({ createRequest });
-    this.#overdue ??= this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());
-  }
-
-  /** Cancels the stalled stream, which makes `#run` open another one. */
-  #stalled(): void {
-    this.#call?.cancel(deadlineError({ endpoint: this.#call.endpoint, sent: true }));
+    if (!watch.isFull) this.#open?.creates.add(watch);
   }
 
   /** Cancels the watch on the member, now or as soon as its id is known. */
   #withdraw(watch: WatchState): void {
     watch.detach();
-    const pending = this.#pendingByWatch.get(watch);
-    if (pending !== undefined) pending.watch = undefined;
-    this.#pendingByWatch.delete(watch);
+    this.#open?.creates.withdraw(watch);
     const id = this.#ids.get(watch);
     if (id !== undefined) this.#cancel(id);
   }
@@ -238,7 +210,7 @@ class SharedStream implements WatchHost {
     const watch = this.#byId.get(id)?.watch;
     this.#byId.delete(id);
     if (watch !== undefined) this.#ids.delete(watch);
-    this.#call?.send({ cancelRequest: { watchId: id } });
+    this.#open?.call.send({ cancelRequest: { watchId: id } });
   }
 
   #receive(response: WatchResponse): void {
@@ -256,28 +228,30 @@ class SharedStream implements WatchHost {
     else watch.receive(response);
   }
 
-  #progressed({ header }: WatchResponse): void {
-    const progress = this.#progress!;
+  #progressed(response: WatchResponse): void {
+    const { progress } = this.#open!;
+    const header = ResponseHeader.create(response.header);
     progress.progressReceived();
+    let isStillWanted = false;
     for (const accepted of this.#byId.values()) {
-      accepted.watch.streamProgress(header, progress.covers(accepted, header?.revision ?? 0));
+      const { watch } = accepted;
+      watch.streamProgress(header, progress.coverage(accepted, header.revision));
+      isStillWanted ||= watch.awaitsProgress;
     }
+    if (isStillWanted) progress.request();
   }
 
   #created(response: WatchResponse): void {
+    const { creates, progress } = this.#open!;
     this.#foundLeader();
-    this.#progress!.createReceived();
-    const { watch, requestCount = 0 } = this.#pending.shift() ?? {};
-    if (watch !== undefined) this.#pendingByWatch.delete(watch);
-    this.#overdue?.cancel();
-    this.#overdue =
-      this.#pending.length === 0 ? undefined : this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());
+    progress.createReceived();
+    const { watch, requestCount = 0 } = creates.match(response) ?? {};
     if (response.canceled) {
       if (watch !== undefined) this.#reject(watch, response);
       return;
     }
     if (watch === undefined) {
-      this.#call?.send({ cancelRequest: { watchId: response.watchId } });
+      this.#cancel(response.watchId);
       return;
     }
     this.#byId.set(response.watchId, { watch, requestCount, revision: response.header?.revision ?? 0 });
@@ -298,21 +272,21 @@ class SharedStream implements WatchHost {
 
   /** Fails a watch because the cluster was wiped, restored or recovered. */
   #replaced(watch: WatchState, seenRevision: number, header: ResponseHeader): void {
-    if (!this.#watches.delete(watch)) return;
-    this.#withdraw(watch);
-    watch.fail(new StoreReplacedError(header, seenRevision));
-    if (this.#watches.size === 0) this.#attempt.abort();
+    this.#fail(watch, new StoreReplacedError(header, seenRevision));
   }
 
   #reject(watch: WatchState, response: WatchResponse): void {
     const reason = cancellationError(response);
     // The watch will be recreated on the next stream.
-    if (reason instanceof KvError && this.#call?.refused?.(reason) === true) return;
-    const id = this.#ids.get(watch);
-    if (id !== undefined) this.#byId.delete(id);
-    this.#ids.delete(watch);
-    this.#watches.delete(watch);
-    watch.fail(reason);
+    if (reason instanceof KvError && this.#open?.call.refused?.(reason) === true) return;
+    this.#fail(watch, reason);
+  }
+
+  #fail(watch: WatchState, error: Error): void {
+    if (!this.#watches.delete(watch)) return;
+    // etcd keeps even a compacted watch until it is canceled, and sends no progress on its stream until then.
+    this.#withdraw(watch);
+    watch.fail(error);
     if (this.#watches.size === 0) this.#attempt.abort();
   }
 

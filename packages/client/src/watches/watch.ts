@@ -78,7 +78,8 @@ export interface Watcher extends AsyncReader<WatchUpdate> {
   readonly created: Promise<ResponseHeader>;
   /**
    * Requests a progress update. Members ignore the request unless all watches on the stream are
-   * caught up, so an update is not guaranteed.
+   * caught up, so an update is not guaranteed. On an old etcd, such as 3.4.23, whose responses can
+   * overtake events, the update reports only the revision that the watch is known to have reached.
    */
   requestProgress(): void;
   /** Cancels the watch and discards its buffered updates. */
