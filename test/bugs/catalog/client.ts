@@ -243,9 +243,9 @@ export const client: readonly Bug[] = [
     id: 'watch-gets-canceled-watch-id',
     violates: 'safety',
     fault: 'If a watch is canceled before its create response, the next watch gets its id and its events.',
-    file: 'packages/client/src/watches/watch-streams.ts',
+    file: 'packages/client/src/watches/create-requests.ts',
     from: 'pending.watch = undefined;',
-    to: '{ const rest = [...this.#pending].filter((other) => other !== pending); this.#pending = new Fifo(); for (const other of rest) this.#pending.push(other); }',
+    to: 'for (let count = this.#pending.length; count > 0; count--) { const other = this.#pending.shift()!; if (other !== pending) this.#pending.push(other); }',
   },
   {
     id: 'renewals-stop-after-reconnect',

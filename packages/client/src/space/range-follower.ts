@@ -265,7 +265,7 @@ export class RangeFollower {
       ]);
       // `count` ignores the revision filter.
       if (revision !== this.#revision || now.kvs.length > 0 || now.count !== before.count) return;
-      this.#unchangedRevision = now.header.revision;
+      this.#unchangedRevision = Math.max(this.#unchangedRevision, now.header.revision);
       this.#wait?.reached.abort();
     } catch (error) {
       // After any other error, the next poll of `sync` retries.

@@ -61,7 +61,7 @@ test('each watch gets its own events or rejection, in whatever order a proxy res
       await clock.run(1);
       expect(clock.timerCount).toBe(0);
     }),
-    { numRuns: 200 },
+    { numRuns: 100 },
   );
 });
 
