@@ -149,11 +149,12 @@ describe.each(['sendsEarlyProgress', 'ignoresProgress'] as const)('on a server t
   test('a key that came and went before sync is reported, but does not reappear in the map', async () => {
     const { cluster, clock, watches, map, changes, syncs } = await setUp();
     const [{ endpoint }] = watches.streams as [FakeStream];
-    watches.stalled.set(endpoint, cluster.revision);
+    watches.holdsEvents = true;
     cluster.put('a/brief', '2');
     cluster.apply([op.delete('a/brief')]);
     expect(await syncs()).toBe(true);
 
+    watches.holdsEvents = false;
     for (const revision of [cluster.revision - 1, cluster.revision]) {
       watches.stalled.set(endpoint, revision);
       watches.deliver();

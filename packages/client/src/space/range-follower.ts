@@ -217,6 +217,7 @@ export class RangeFollower {
           if (applied instanceof Promise) await applied;
           if (reached > this.#revision) this.#reach(reached);
         }
+        if (update.kind === 'progress' && this.#wait !== undefined) void this.#compare();
         stalls.resume();
       }
     } catch (error) {
@@ -237,7 +238,7 @@ export class RangeFollower {
   #requestProgress(): Promise<void> {
     if (this.#wait === undefined) {
       this.#watcher?.requestProgress();
-      if (this.#watcher instanceof WatchState && this.#watcher.lacksProgress) void this.#compare();
+      void this.#compare();
       const reached = new AbortController();
       const over = sleep(this.#space.clock, syncPollMs, reached.signal).then(() => {
         this.#wait = undefined;
@@ -248,12 +249,13 @@ export class RangeFollower {
   }
 
   /**
-   * Stands in for a progress response: the consumer is current if no key was modified after its
-   * revision, and the number of keys is the same. Otherwise, an event is on its way.
+   * Stands in for progress where the watch lacks it: the consumer is current if no key was modified
+   * after its revision, and the number of keys is the same. Otherwise, an event is on its way.
    */
   async #compare(): Promise<void> {
     const revision = this.#revision;
-    if (revision === undefined || revision === this.#comparedRevision) return;
+    const lacksProgress = this.#watcher instanceof WatchState && this.#watcher.lacksProgress;
+    if (!lacksProgress || revision === undefined || revision === this.#comparedRevision) return;
     this.#comparedRevision = revision;
     const { prefix, readTimeoutMs: timeoutMs, signal } = this.#options;
     const read = (options: GetOptions) =>
@@ -261,10 +263,11 @@ export class RangeFollower {
     try {
       const [before, now] = await Promise.all([
         read({ revision, countOnly: true }),
-        read({ minModRevision: revision + 1, limit: 1, keysOnly: true }),
+        // The filter spares the server from sorting the unchanged keys. It does not affect `count`.
+        read({ sortBy: 'MOD', order: 'DESCEND', limit: 1, keysOnly: true, minModRevision: revision + 1 }),
       ]);
-      // `count` ignores the revision filter.
-      if (revision !== this.#revision || now.kvs.length > 0 || now.count !== before.count) return;
+      const isChanged = now.count !== before.count || (now.kvs[0]?.modRevision ?? 0) > revision;
+      if (isChanged || revision !== this.#revision) return;
       this.#unchangedRevision = Math.max(this.#unchangedRevision, now.header.revision);
       this.#wait?.reached.abort();
     } catch (error) {

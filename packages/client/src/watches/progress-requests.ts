@@ -39,6 +39,8 @@ export class ProgressRequests {
   #requestCount = 0;
   /** Lower bound on the ordinal of the request that caused the latest response. */
   #respondedCount = 0;
+  /** Revision of the latest response. */
+  #reportedRevision = 0;
   #firstRequestAtMs = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined;
 
@@ -52,9 +54,12 @@ export class ProgressRequests {
     call.send({ progressRequest: {} });
   }
 
-  /** True if responses prove nothing, as on old etcd, or if none has arrived, as through etcd's gRPC proxy. */
-  get isUnavailable(): boolean {
-    if (this.#state === 'unordered') return true;
+  /**
+   * Returns true if requests cannot advance a watch beyond `revision`: on old etcd once the member
+   * has reported a later one, and through etcd's gRPC proxy, which never responds.
+   */
+  cannotAdvance(revision: number): boolean {
+    if (this.#state === 'unordered') return this.#reportedRevision > revision;
     return this.#respondedCount === 0 && this.#clock.nowMs() - this.#firstRequestAtMs >= firstResponseTimeoutMs;
   }
 
@@ -82,7 +87,8 @@ export class ProgressRequests {
     this.#endProbe('ordered');
   }
 
-  progressReceived(): void {
+  progressReceived(revision: number): void {
+    this.#reportedRevision = revision;
     if (this.#state === 'probing') this.#endProbe('unordered');
     else this.#respondedCount++;
   }

@@ -18,13 +18,13 @@ import type { Watcher, WatchOptions, WatchUpdate } from './watch.ts';
 
 /** A watch's interface to its shared stream. */
 export interface WatchHost {
-  /** True if progress requests on the current stream do not advance its watches. */
-  readonly lacksProgress: boolean;
   /** Suspends the watch because its buffer is full, until {@link drained} is called. */
   full(watch: WatchState): void;
   drained(watch: WatchState): void;
   /** Requests a progress response for the watch. */
   wantsProgress(watch: WatchState): void;
+  /** Returns true if progress requests cannot advance a watch beyond `revision` on the current stream. */
+  cannotAdvance(revision: number): boolean;
   /** Removes a watch whose reader has stopped. */
   left(watch: WatchState): void;
 }
@@ -83,9 +83,9 @@ export class WatchState implements Watcher {
     return this.#wantsProgress;
   }
 
-  /** True if `requestProgress` does not advance the watch on its current stream. */
+  /** True if `requestProgress` cannot advance the watch on its current stream, although the store may be ahead. */
   get lacksProgress(): boolean {
-    return this.#host.lacksProgress;
+    return this.#host.cannotAdvance(this.#nextRevision - 1);
   }
 
   /** The newest header that the watch has seen, or undefined before a member has accepted it. */

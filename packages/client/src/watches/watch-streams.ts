@@ -101,10 +101,6 @@ class SharedStream implements WatchHost {
     this.#check = new StoreCheck(caller, (...found) => this.#replaced(...found));
   }
 
-  get lacksProgress(): boolean {
-    return this.#open?.progress.isUnavailable === true;
-  }
-
   add(watch: WatchState): void {
     watch.storeReplacedAtMs = this.#caller.storeReplacedAtMs ?? 0;
     this.#watches.add(watch);
@@ -122,6 +118,10 @@ class SharedStream implements WatchHost {
 
   wantsProgress(): void {
     this.#open?.progress.request();
+  }
+
+  cannotAdvance(revision: number): boolean {
+    return this.#open?.progress.cannotAdvance(revision) === true;
   }
 
   left(watch: WatchState): void {
@@ -231,7 +231,7 @@ class SharedStream implements WatchHost {
   #progressed(response: WatchResponse): void {
     const { progress } = this.#open!;
     const header = ResponseHeader.create(response.header);
-    progress.progressReceived();
+    progress.progressReceived(header.revision);
     let isStillWanted = false;
     for (const accepted of this.#byId.values()) {
       const { watch } = accepted;
