@@ -157,6 +157,17 @@ export interface Defragmentation {
 /** A background defragmentation gives way to other users of the disk's space. */
 export type DefragmentPriority = 'foreground' | 'background';
 
+/** What the caller of a defragmentation knows about the disk space that it needs. */
+export interface CopySpace {
+  /** By how much the copy will be smaller than the bytes in use. Default: 0. */
+  readonly gapBytes?: number;
+  /**
+   * Set if the caller limits writes to the free space. While no view is open, the copy then has to
+   * leave only this much free at its start, and half of it afterward.
+   */
+  readonly reserveBytes?: number | undefined;
+}
+
 /** The copy that a defragmentation is writing. Without one, it is empty and its methods do nothing. */
 export interface RunningCopy {
   readonly sizeBytes: number;
@@ -238,8 +249,10 @@ export interface Backend {
    * unchanged, if the copy does not fit or cannot be written. A foreground call, the default, waits
    * for a background run instead of sharing it.
    */
-  defragment(clock: Clock, priority?: DefragmentPriority): Promise<Defragmentation | undefined>;
+  defragment(clock: Clock, priority?: DefragmentPriority, space?: CopySpace): Promise<Defragmentation | undefined>;
   readonly runningCopy: RunningCopy;
+  /** Whether a view keeps the pages that commits free from being reused. */
+  readonly hasOpenViews: boolean;
   /** Estimates by how much a defragmentation would reduce the bytes in use. Its cost does not grow with the store. */
   estimateGapBytes(clock: Clock): Promise<number>;
   /** Pins the committed rows for other threads. Returns undefined for an in-memory store. */

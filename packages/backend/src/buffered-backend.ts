@@ -10,6 +10,7 @@ import type {
   Backend,
   BackendView,
   Commit,
+  CopySpace,
   Defragmentation,
   DefragmentPriority,
   ManyPuts,
@@ -99,6 +100,7 @@ export class BufferedBackend implements Backend {
       copies: options.copies,
       crash: options.crash,
       engine: () => this.#engine,
+      hasOpenViews: () => this.hasOpenViews,
       holdCommits: () => this.#holdCommits(),
       releaseCommits: () => this.#releaseCommits(),
       swap: (copy, afterClose) => this.#swap(copy, afterClose),
@@ -201,9 +203,17 @@ export class BufferedBackend implements Backend {
     return this.#engine.sizeInUseBytes();
   }
 
-  async defragment(clock: Clock, priority: DefragmentPriority = 'foreground'): Promise<Defragmentation | undefined> {
+  async defragment(
+    clock: Clock,
+    priority: DefragmentPriority = 'foreground',
+    space: CopySpace = {},
+  ): Promise<Defragmentation | undefined> {
     this.#assertOpen();
-    return this.#defragmenter.run(clock, priority);
+    return this.#defragmenter.run(clock, priority, space);
+  }
+
+  get hasOpenViews(): boolean {
+    return this.#views.hasOpenViews;
   }
 
   get runningCopy(): RunningCopy {

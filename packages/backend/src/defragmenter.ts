@@ -14,10 +14,10 @@
  * old or the new store, which are equal.
  */
 import { type Clock, CorruptionError, type CrashPoints, StorageError } from '@quorate/base';
-import type { Defragmentation, DefragmentPriority, RunningCopy } from './backend.ts';
+import type { CopySpace, Defragmentation, DefragmentPriority, RunningCopy } from './backend.ts';
 import type { Engine } from './engine.ts';
 import { StoreCopy } from './store-copy.ts';
-import { burstBytesMax } from './view-limit.ts';
+import { burstBytesMax, copyReserveBytesMin } from './view-limit.ts';
 import type { ChangeSet } from './write-buffer.ts';
 
 /** The copy could not be completed. The store is unchanged. */
@@ -30,10 +30,10 @@ export class DefragmentError extends Error {
 
 /** Creates and installs defragmentation copies for one type of store. */
 export interface Copies {
-  /** Creates an empty copy. Throws StorageError if there is not enough free space for `bytes`. */
+  /** Creates an empty copy. Throws StorageError if less than `bytes` is free. */
   create(bytes: number): Promise<Engine>;
-  /** Called before each batch. Throws StorageError if the disk is within `marginBytes` of its reserve. */
-  checkFreeSpace?(marginBytes: number): Promise<void>;
+  /** Called before each batch. Throws StorageError if less than `bytes` is free. */
+  checkFreeSpace?(bytes: number): Promise<void>;
   /**
    * Durably renames `copy` over the store, which stays open. Resolves with a function that frees
    * the old file's space, to be called once the old store is closed.
@@ -48,6 +48,7 @@ export interface DefragmentHost {
   readonly copies: Copies;
   readonly crash: CrashPoints;
   engine(): Engine;
+  hasOpenViews(): boolean;
   /** Pauses new commits, and resolves when none is running. */
   holdCommits(): Promise<void>;
   releaseCommits(): void;
@@ -68,14 +69,14 @@ export class Defragmenter implements RunningCopy {
   }
 
   /** See {@link Backend.defragment}. Resolves with undefined if canceled. */
-  async run(clock: Clock, priority: DefragmentPriority): Promise<Defragmentation | undefined> {
+  async run(clock: Clock, priority: DefragmentPriority, space: CopySpace): Promise<Defragmentation | undefined> {
     // A background run may give way, and may already have copied the rows that this caller has just removed.
     while (priority === 'foreground' && this.#running?.priority === 'background')
       await this.#running.done.catch(() => {});
     const finished = (): void => {
       this.#running = undefined;
     };
-    this.#running ??= { done: this.#run(clock, priority).finally(finished), priority };
+    this.#running ??= { done: this.#run(clock, priority, space).finally(finished), priority };
     return this.#running.done;
   }
 
@@ -111,18 +112,24 @@ export class Defragmenter implements RunningCopy {
     await this.#running?.done.catch(() => {});
   }
 
-  async #run(clock: Clock, priority: DefragmentPriority): Promise<Defragmentation | undefined> {
-    const { copies, crash, engine } = this.#host;
+  async #run(clock: Clock, priority: DefragmentPriority, space: CopySpace): Promise<Defragmentation | undefined> {
+    const { copies, crash, engine, hasOpenViews } = this.#host;
     if (this.#cancelled) return undefined;
     const source = engine();
     const sizeBytesBefore = source.sizeBytes();
     // A background copy also leaves space for a burst of writes, which can arrive between two checks.
     const marginBytes = priority === 'background' ? Math.min(source.sizeInUseBytes(), burstBytesMax) : 0;
-    const copy = await copies.create(source.sizeInUseBytes() + marginBytes).catch(throwCopyError);
+    // The WAL and other files keep growing, so the copy starts with twice the reserve at which it is abandoned.
+    const keptBytes = (reserves: number): number =>
+      space.reserveBytes === undefined || hasOpenViews()
+        ? reserves * copyReserveBytesMin + marginBytes
+        : (reserves * space.reserveBytes) / 2;
+    const copyBytes = source.sizeInUseBytes() - (space.gapBytes ?? 0);
+    const copy = await copies.create(Math.ceil(copyBytes + keptBytes(2))).catch(throwCopyError);
     let isComplete = false;
     try {
       crash.hit('defragBeforeCopy');
-      isComplete = await this.#copyTo(copy, source, clock, marginBytes).catch(throwCopyError);
+      isComplete = await this.#copyTo(copy, source, clock, () => keptBytes(1)).catch(throwCopyError);
       if (isComplete) await this.#install(copy);
     } finally {
       this.#copying = undefined;
@@ -135,9 +142,9 @@ export class Defragmenter implements RunningCopy {
   }
 
   /** Copies the store. Resolves with true once `copy` equals `source` and commits are paused. */
-  async #copyTo(copy: Engine, source: Engine, clock: Clock, marginBytes: number): Promise<boolean> {
+  async #copyTo(copy: Engine, source: Engine, clock: Clock, keptBytes: () => number): Promise<boolean> {
     const { crash, holdCommits, copies } = this.#host;
-    const checkFreeSpace = copies.checkFreeSpace?.bind(copies, marginBytes);
+    const checkFreeSpace = copies.checkFreeSpace && (() => copies.checkFreeSpace!(keptBytes()));
     const copying = new StoreCopy({ source, copy, clock, checkFreeSpace });
     this.#copying = copying;
     if (this.#cancelled || !(await copying.follow())) return false;

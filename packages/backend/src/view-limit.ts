@@ -73,6 +73,10 @@ export class ViewLimit {
     this.#options = options;
   }
 
+  get hasOpenViews(): boolean {
+    return this.#views.size > 0;
+  }
+
   /** Opens a view of `engine`. Throws TooManyViewsError at the limit for `user`. */
   open(engine: Engine, user: ViewUser): BackendView {
     const { size } = this.#views;

@@ -19,11 +19,15 @@ export interface Problem {
   readonly repeatMs?: number;
   /** Set if the reporter logs the problem itself. Defaults to false. */
   readonly isLogged?: boolean;
+  /** Set for a warning that must be visible even if the application has no logger. Defaults to false. */
+  readonly isNotice?: boolean;
 }
 
 export interface ProblemsOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly logger: Logger;
+  /** The logger for notices. Defaults to `logger`. */
+  readonly notices?: Logger;
 }
 
 const repeatMs = { warn: 3_600_000, error: 600_000 } as const;
@@ -77,8 +81,9 @@ export class Problems {
       solvedMs: entry?.solvedMs ?? Number.NEGATIVE_INFINITY,
       isLoggedAsSolved: isAlreadyLogged && entry.isLoggedAsSolved,
     });
-    if (!isAlreadyLogged && problem.isLogged !== true)
-      this.#options.logger[problem.level](problem.message, problem.facts);
+    if (isAlreadyLogged || problem.isLogged === true) return;
+    const { logger, notices = logger } = this.#options;
+    (problem.isNotice === true ? notices : logger)[problem.level](problem.message, problem.facts);
   }
 
   #solved(entry: Entry, nowMs: number): void {

@@ -150,7 +150,8 @@ export class Compactor {
     const { versions } = index;
     const startedMs = clock.nowMs();
     const added = this.expedited ? versions.size - job.left : 0;
-    const most = Math.max(options.batchLimit, 2 * added);
+    const rowsMax = options.commitRowsMax?.() ?? Number.POSITIVE_INFINITY;
+    const most = Math.min(Math.max(options.batchLimit, 2 * added), rowsMax);
     const removed = index.collect(job.revision, most, (id) => {
       rows.remove(versions.main(id), versions.sub(id), versions.isTombstone(id));
     });
@@ -163,7 +164,7 @@ export class Compactor {
       return;
     }
     crash.hit('compactBetweenBatches');
-    if (backend.stagedCount < stagedMax) this.#scheduleBatch(job);
+    if (backend.stagedCount < stagedMax && backend.stagedCount + most <= rowsMax) this.#scheduleBatch(job);
     else {
       const fail = (error: unknown): void => this.#fail(job, error);
       backend.commit().done.then(() => this.#scheduleBatch(job), fail);

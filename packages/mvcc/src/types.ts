@@ -217,6 +217,8 @@ export const noLeases: LeaseAttachments = { leaseOf: () => 0n, attach: () => {},
 
 /** Pacing options for physical compaction. */
 export interface CompactionOptions {
+  /** Returns how many removals the disk has space for in one commit. Default: no limit. */
+  readonly commitRowsMax?: () => number;
   /** Versions removed per slice. Default 1,000 (etcd: --compaction-batch-limit). */
   readonly batchLimit: number;
   /** Pause between slices in milliseconds. Default 10 (etcd: --compaction-sleep-interval). */

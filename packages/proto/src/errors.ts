@@ -138,9 +138,12 @@ const codesByText: ReadonlyMap<string, KvErrorCode> = new Map(
   Object.entries(kvErrors).map(([code, spec]) => [spec.message, code as KvErrorCode]),
 );
 
+/** Precedes the explanation of a `noSpace` error that the disk caused, instead of the quota. */
+const noSpacePrefix = `${kvErrors.noSpace.message}: `;
+
 /** Returns the code for a server's error message, or undefined if it is not an etcd error. */
 export function kvErrorCodeOf(message: string): KvErrorCode | undefined {
-  return codesByText.get(message);
+  return codesByText.get(message) ?? (message.startsWith(noSpacePrefix) ? 'noSpace' : undefined);
 }
 
 /**

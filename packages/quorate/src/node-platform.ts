@@ -163,6 +163,7 @@ function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?
           hasIoThreads: options.thread === true,
         }),
         spaceNotices: noticesOf(logs),
+        limitsToDisk: true,
       };
     },
   };

@@ -1,11 +1,11 @@
 /** `open`: validates the options, locks the data directory and starts the replica. */
-import { withSignal } from '@quorate/base';
+import { StorageError, withSignal } from '@quorate/base';
 import { TlsError } from '@quorate/rpc/tls';
 import { StartError } from '@quorate/server';
 import { withOwnMember } from './cluster-options.ts';
 import { logsOf } from './logger.ts';
 import { nodePlatform } from './node-platform.ts';
-import { type OpenOptions, parseOpenOptions } from './options.ts';
+import { memberConfigOf, type OpenOptions, parseOpenOptions } from './options.ts';
 import { Quorate } from './quorate.ts';
 import type { ReplicaContext } from './replicas/embedded-member.ts';
 import { replicaStarter } from './replicas/locked-replica.ts';
@@ -72,8 +72,18 @@ export async function openOn(
     );
   } catch (error) {
     // An unusable certificate file is an invalid option.
-    throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : error;
+    throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : withNeededSpace(error, options);
   }
+}
+
+/** Adds the free space that a startup needs to the error of a full disk. Returns other errors unchanged. */
+function withNeededSpace(error: unknown, options: OpenOptions): unknown {
+  if (!(error instanceof StorageError) || error.code !== 'ENOSPC' || 'neededBytes' in error.context) return error;
+  const { logWindowBytesMax, walSegmentBytes } = memberConfigOf(options);
+  // The newest segment is rewritten, the next one is preallocated, and the log is replayed into the store.
+  const neededBytes = 2 * walSegmentBytes + logWindowBytesMax;
+  const reason = `no space left on device: open() needs up to ${Math.ceil(neededBytes / 1024 ** 2)} MiB of free disk space`;
+  return new StorageError(error.subject, error.verb, reason, { ...error.context, neededBytes }, error);
 }
 
 /** Describes a timeout without a known obstacle. A standalone member has no quorum to wait for. */
@@ -95,9 +105,10 @@ async function openUntil(
   if (options.inMemory !== true) platform.checkLocation?.(options.dataDir, logs.notices);
   if (options.thread === true) platform.checkThreadMemory?.(logs.notices);
   const broken = new AbortController();
-  const onFatal = (error: unknown): void => {
+  const onFatal = (cause: unknown): void => {
     // Report only the first fatal error.
     if (broken.signal.aborted) return;
+    const error = withNeededSpace(cause, options);
     broken.abort(error);
     if (options.onFatal === undefined) throwUncaught(platform, error);
     else options.onFatal(error);

@@ -188,12 +188,20 @@ export async function makeServer(
     applicationStallMs: runtime.applicationStallMs,
     // Clients may connect from any address.
     tls: { ...tlsDefaults, certFile, keyFile, trustedCaFile, clientCertAuth, skipClientSanVerify: true },
-    keyPairs: [
-      { certFile, keyFile },
-      { certFile: options.cluster?.peerCertFile ?? '', keyFile: options.cluster?.peerKeyFile ?? '' },
-    ],
+    keyPairs: keyPairsOf(options),
     metrics: all instanceof PromMeter ? all : undefined,
   });
+}
+
+/** Returns the client and peer certificates with their keys. The paths of an absent one are empty. */
+export function keyPairsOf(
+  options: PortOptions & { readonly cluster?: PeerTlsOptions },
+): { readonly certFile: string; readonly keyFile: string }[] {
+  const { certFile = '', keyFile = '', cluster } = options;
+  return [
+    { certFile, keyFile },
+    { certFile: cluster?.peerCertFile ?? '', keyFile: cluster?.peerKeyFile ?? '' },
+  ];
 }
 
 /** Returns the peer TLS settings, or undefined if there is no peer certificate. */

@@ -38,10 +38,10 @@ export function txnCost(txn: TxnRequest): number {
 /** How close the store is to its quota. */
 export type QuotaPressure = 'none' | 'high' | 'critical' | 'exceeded';
 
-/** Fractions of the quota at which {@link Quota.pressure} becomes `high` and `critical`. */
+/** Fractions of the quota at which {@link SpaceLimit.pressure} becomes `high` and `critical`. */
 export const pressureFractions = { high: 0.8, critical: 0.9 } as const;
 
-/** Fraction of the quota up to which {@link Quota.hasHeadroom} is true. */
+/** Fraction of the quota up to which {@link SpaceLimit.hasHeadroom} is true. */
 const headroomFraction = 0.95;
 
 export interface QuotaOptions {
@@ -51,24 +51,15 @@ export interface QuotaOptions {
   readonly meter: Meter;
 }
 
-/** The space quota of one member. */
-export class Quota {
-  /** The effective limit, or 0 if the quota is disabled. */
-  readonly limitBytes: number;
+/** The fraction of a disk's limit from which it takes the place of the quota. */
+const diskFraction = 1 / 3;
 
-  /** Logs the limit, with a warning if it is disabled or above the recommended maximum. */
-  constructor({ limitBytes, logger, meter }: QuotaOptions) {
-    this.limitBytes = limitBytes < 0 ? 0 : limitBytes === 0 ? defaultQuotaBytes : limitBytes;
-    if (limitBytes < 0) {
-      logger.warn('space quota is disabled');
-    } else if (limitBytes > recommendedQuotaBytesMax) {
-      logger.warn('space quota is above the recommended maximum', { limitBytes, recommendedQuotaBytesMax });
-    } else {
-      logger.info('space quota', { limitBytes: this.limitBytes });
-    }
-    const help = 'Space quota in bytes; negative if disabled.';
-    meter.gauge({ name: 'etcd_server_quota_backend_bytes', help }).set(limitBytes < 0 ? limitBytes : this.limitBytes);
-  }
+/** A limit on the bytes that a store has in use, and how close the store is to it. */
+export abstract class SpaceLimit {
+  /** The limit, or 0 if there is none. */
+  abstract get limitBytes(): number;
+  /** Whether the limit currently comes from the disk's free space, instead of from the quota. */
+  abstract get isDiskBound(): boolean;
 
   /**
    * Returns whether a request of `cost` bytes fits, given `sizeBytes` used and staged. Zero-cost
@@ -109,6 +100,56 @@ export class Quota {
     if (this.pressure(sizeBytes) === 'none') return undefined;
     // How much a running compaction or defragmentation frees is unknown until it finishes.
     return isFreeingSpace ? 0 : Math.max(sizeBytes - historyBytes, 0);
+  }
+}
+
+/** The space quota of one member. */
+export class Quota extends SpaceLimit {
+  /** The effective quota, or 0 if it is disabled. */
+  readonly limitBytes: number;
+  readonly isDiskBound = false;
+
+  /** Logs the limit, with a warning if it is disabled or above the recommended maximum. */
+  constructor({ limitBytes, logger, meter }: QuotaOptions) {
+    super();
+    this.limitBytes = limitBytes < 0 ? 0 : limitBytes === 0 ? defaultQuotaBytes : limitBytes;
+    if (limitBytes < 0) {
+      logger.warn('space quota is disabled');
+    } else if (limitBytes > recommendedQuotaBytesMax) {
+      logger.warn('space quota is above the recommended maximum', { limitBytes, recommendedQuotaBytesMax });
+    } else {
+      logger.info('space quota', { limitBytes: this.limitBytes });
+    }
+    const help = 'Space quota in bytes; negative if disabled.';
+    meter.gauge({ name: 'etcd_server_quota_backend_bytes', help }).set(limitBytes < 0 ? limitBytes : this.limitBytes);
+  }
+}
+
+/** What a disk allows a store to have in use, and what it has in use. */
+export interface DiskAllowance {
+  readonly limitBytes: number;
+  readonly inUseBytes: number;
+}
+
+/** The quota, or the disk's limit if that is lower and the store uses a third of it. */
+export class QuotaOnDisk extends SpaceLimit {
+  readonly #quota: Quota;
+  readonly #disk: DiskAllowance;
+
+  constructor(quota: Quota, disk: DiskAllowance) {
+    super();
+    this.#quota = quota;
+    this.#disk = disk;
+  }
+
+  get limitBytes(): number {
+    return (this.isDiskBound ? this.#disk : this.#quota).limitBytes;
+  }
+
+  get isDiskBound(): boolean {
+    const { limitBytes, inUseBytes } = this.#disk;
+    const quotaBytes = this.#quota.limitBytes;
+    return (quotaBytes === 0 || limitBytes < quotaBytes) && inUseBytes >= diskFraction * limitBytes;
   }
 }
 

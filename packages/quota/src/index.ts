@@ -5,9 +5,12 @@ export {
   pressureFractions,
   putCost,
   Quota,
+  QuotaOnDisk,
   type QuotaOptions,
   type QuotaPressure,
   recommendedQuotaBytesMax,
+  SpaceLimit,
   txnCost,
 } from './backend-quota.ts';
+export { type DiskReserves, diskReservesOf, tombstoneOverheadBytes } from './disk-budget.ts';
 export { excessOf, type History, type HistoryLimit, multipleOf } from './history-limit.ts';

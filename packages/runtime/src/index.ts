@@ -17,6 +17,7 @@ export { type DirectorySocket, isSharedDataDir, SocketPath } from './directory-s
 export { makeDirectory, syncDirectory, syncName } from './durable-directory.ts';
 export { corruptionExitCode, die, type ProcessTerminator, writeCorruptionMarker } from './fatal-exit.ts';
 export { hasCode, reasonOf } from './file-errors.ts';
+export { watchFiles } from './file-watch.ts';
 export { type JwtOptions, jwtSigner, signMethods } from './jwt-signer.ts';
 export { isInspected, warnOfLoopDelay, warnOfOwnerStall } from './loop-delay-warning.ts';
 export { NodeDisk } from './node-disk.ts';

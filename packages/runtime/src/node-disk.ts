@@ -97,8 +97,9 @@ export class NodeDisk implements Disk {
   }
 
   async freeBytes(): Promise<number> {
-    const { bavail, bsize } = await this.#inRoot((root) => this.#calls.statfs(root));
-    return bavail * bsize;
+    const { bavail, blocks, bsize } = await this.#inRoot((root) => this.#calls.statfs(root));
+    // Some FUSE file systems report no size at all.
+    return blocks === 0 ? Number.POSITIVE_INFINITY : bavail * bsize;
   }
 
   #openFile(path: string, flags: number, writable: boolean): Promise<DiskFile> {

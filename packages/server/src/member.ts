@@ -17,7 +17,7 @@ import {
   type Member as MemberInfo,
   type ResponseHeader,
 } from '@quorate/proto';
-import { Quota } from '@quorate/quota';
+import { Quota, QuotaOnDisk, type SpaceLimit } from '@quorate/quota';
 import type { RaftStatus } from '@quorate/raft';
 import type { ByteBudget, ServerCall } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
@@ -65,6 +65,7 @@ import { WatchServer } from './services/watch-server.ts';
 import type { MemberData } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { AutoDefragmenter } from './state/auto-defragmenter.ts';
+import { DiskLimit } from './state/disk-limit.ts';
 import { HistoryCompactor } from './state/history-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
 import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts';
@@ -88,6 +89,8 @@ interface Layers {
   readonly reads: ReadIndex;
   readonly headers: HeaderSource;
   readonly live: LiveState;
+  /** Undefined if the disk's free space does not limit the store. */
+  readonly disk: DiskLimit | undefined;
   readonly features: FeatureGate;
   readonly access: Access;
 }
@@ -174,10 +177,18 @@ export class Member implements MemberServices {
     const { memory } = runtime;
     memory?.observe(meter);
     this.memory = memory;
-    const live = new LiveState({ config, runtime, identity, wal, pendingRecoveryIndex: data.pendingRecoveryIndex });
+    const disk = diskLimitOf(config, runtime, () => live.current);
+    const live: LiveState = new LiveState({
+      config,
+      runtime,
+      disk,
+      identity,
+      wal,
+      pendingRecoveryIndex: data.pendingRecoveryIndex,
+    });
     const state = (): StateMachine => live.state;
     const historyReaders = new HistoryReaders(clock, () => live.watches.oldestMissed());
-    const consensus = new Consensus({ config, runtime, recovered: data, state: live, historyReaders });
+    const consensus = new Consensus({ config, runtime, recovered: data, state: live, historyReaders, diskLimit: disk });
     const { headers, leadership, proposals, reads } = consensus;
     this.headers = headers;
     this.leadership = leadership;
@@ -203,6 +214,7 @@ export class Member implements MemberServices {
       reads,
       headers,
       live,
+      disk,
       features,
       access,
     };
@@ -229,17 +241,23 @@ export class Member implements MemberServices {
       },
     });
     const quota = new Quota({ limitBytes: config.quotaBackendBytes, logger, meter });
+    const limit = disk === undefined ? quota : new QuotaOnDisk(quota, disk);
     const defragmenter = new StoreDefragmenter(layers);
-    const autoDefragmenter = new AutoDefragmenter({ ...layers, quota, defragmenter, onIdle: () => this.#gate.check() });
+    const autoDefragmenter = new AutoDefragmenter({
+      ...layers,
+      quota: limit,
+      defragmenter,
+      onIdle: () => this.#gate.check(),
+    });
     this.#autoDefragmenter = autoDefragmenter;
-    const space = enforceQuota(layers, quota, historyReaders, autoDefragmenter);
+    const space = enforceQuota(layers, { quota, limit }, historyReaders, autoDefragmenter);
     this.#gate = space;
 
     // Services.
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
     const notices = runtime.spaceNotices?.logger ?? logger;
     const memoryGate = memory && new MemoryGate({ ...calls, memory, notices });
-    const writes = new WriteQueues({ ...calls, maxTxnOps, space, memory: memoryGate });
+    const writes = new WriteQueues({ ...calls, maxTxnOps, space, disk, memory: memoryGate });
     this.kv = new KvServer({
       ...calls,
       maxTxnOps,
@@ -267,7 +285,7 @@ export class Member implements MemberServices {
     const usableUrls = (listed: readonly string[]): string[] => this.#automation!.usableUrls(listed);
     this.cluster = new ClusterServer({ ...layers, usableUrls, admission: this.#admission }, this.#changes);
     const fleetId = (): bigint | undefined => (this.#automation?.runsInFleet ? identity.clusterId : undefined);
-    this.maintenance = new MaintenanceServer({ ...layers, fleetId, defragmenter, autoDefragmenter }, quota);
+    this.maintenance = new MaintenanceServer({ ...layers, fleetId, defragmenter, autoDefragmenter }, limit);
     const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });
     const header = (): ResponseHeader => headers.header(live.state.store.currentRevision);
@@ -282,7 +300,7 @@ export class Member implements MemberServices {
     const version = new ClusterVersion(layers);
     consensus.onTick(() => version.tick());
     consensus.onTick(() => this.sessions.tick());
-    this.space = watchSpace(layers, quota, autoDefragmenter);
+    this.space = watchSpace(layers, limit, autoDefragmenter);
     this.#watchProblems();
     this.#stopAutoCompaction = startAutoCompaction(layers, this.kv);
     this.#legacyHistory = new LegacyHistoryWarning(layers);
@@ -528,7 +546,7 @@ export class Member implements MemberServices {
   /** Opens the state machine, connects to the peers and starts Raft. */
   async #run(data: MemberData, automation: MembershipAutomation): Promise<void> {
     this.#automation = automation;
-    const { runtime, consensus, live, access } = this.#layers;
+    const { runtime, consensus, disk, live, access } = this.#layers;
     const { cluster } = this;
     const membersChanged = (): void => {
       this.#membersChanged();
@@ -538,7 +556,10 @@ export class Member implements MemberServices {
     };
     const { backend, knownIndex } = data;
     data.knownIndex = undefined;
+    // An interrupted compaction resumes as the store opens, and the limit is known only afterward.
+    if (disk !== undefined) await disk.measure();
     await live.start({ consensus, authListener: access, membersChanged }, backend, knownIndex);
+    if (disk !== undefined) await disk.measure();
     const handlers = { admission: this.#admission, leaseKeeper: this.#leaseKeeper, cluster, automation };
     await runtime.peers.start(this.identity, new PeerEvents({ ...this.#layers, ...handlers }));
     this.#membersChanged();
@@ -617,14 +638,23 @@ export class Member implements MemberServices {
   }
 }
 
-/** Builds the gate for writes that need space, and the compactor that frees it. */
+function diskLimitOf(
+  { walSegmentBytes: segmentBytes }: MemberConfig,
+  { clock, disk, limitsToDisk }: Runtime,
+  state: () => StateMachine | undefined,
+): DiskLimit | undefined {
+  if (limitsToDisk !== true) return undefined;
+  return new DiskLimit({ clock, segmentBytes, state, freeBytes: () => disk.freeBytes() });
+}
+
+/** Builds the gate for writes that need space, and the compactor that frees it. Only `quota` raises the alarm. */
 function enforceQuota(
   layers: Layers,
-  quota: Quota,
+  { quota, limit }: { readonly quota: Quota; readonly limit: SpaceLimit },
   readers: HistoryReaders,
   defragmenter: AutoDefragmenter,
 ): SpaceGate {
-  const { access, config, leadership, memberId, proposals, runtime, consensus, live } = layers;
+  const { access, config, disk, leadership, memberId, proposals, runtime, consensus, live } = layers;
   const { clock } = runtime;
   const isLeader = (): boolean => leadership.isLeader;
   const propose = (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void): void => {
@@ -637,11 +667,19 @@ function enforceQuota(
       done(error);
     }
   };
-  const compactor = new HistoryCompactor({ ...layers, quota, readers, propose, onSpaceFreed: () => gate.check() });
+  const compactor = new HistoryCompactor({
+    ...layers,
+    quota: limit,
+    quotaBytes: quota.limitBytes,
+    readers,
+    propose,
+    onSpaceFreed: () => gate.check(),
+  });
   const gate = new SpaceGate({
     memberId,
     clock,
     quota,
+    disk,
     isLeader,
     isServing: () => live.isServing,
     state: () => live.state,
@@ -656,6 +694,7 @@ function enforceQuota(
     timeoutMs: requestTimeoutMs(config),
   });
   consensus.onTick(() => {
+    disk?.check();
     compactor.check();
     defragmenter.check();
     gate.check();
@@ -676,7 +715,7 @@ function startAutoCompaction(layers: Layers, kv: KvServer): () => void {
   });
 }
 
-function watchSpace(layers: Layers, quota: Quota, defragmenter: AutoDefragmenter): SpaceWatch {
+function watchSpace(layers: Layers, quota: SpaceLimit, defragmenter: AutoDefragmenter): SpaceWatch {
   const { config, runtime, consensus, live } = layers;
   const { meter, spaceNotices } = runtime;
   const { logger, advice } = spaceNotices ?? { logger: runtime.logger, advice: kvdAdvice };

@@ -79,6 +79,8 @@ export interface Runtime {
   readonly random: Random;
   /** File system rooted at the member's directory. The WAL is in `wal`. */
   readonly disk: Disk;
+  /** Whether the free space of {@link disk} limits the store, like a lower quota. Default: false. */
+  readonly limitsToDisk?: boolean | undefined;
   /** Opens backends relative to the member's directory. The store is `db`. */
   readonly backends: BackendFactory;
   readonly peers: PeerTransport;

@@ -46,7 +46,7 @@ export interface RepairedTail {
 }
 
 /**
- * Saves the torn tail, removes temporary files, rewrites the newest segment without the tail, and
+ * Removes temporary files, saves the torn tail, rewrites the newest segment without the tail, and
  * completes an interrupted rotation.
  */
 export async function repairTail(
@@ -56,11 +56,12 @@ export async function repairTail(
 ): Promise<RepairedTail> {
   const { disk, directory, crash, random } = options;
   const path = joinPath(directory, reading.last.name.name);
+  // First, because a full disk may have no other free space than that of the preallocated segment.
+  await removeTemporaryFiles(options);
   if (reading.tornBytes > 0) {
     await keepTornBytes(options, path, reading);
     crash.hit('walRecoverAfterTornCopy');
   }
-  await removeTemporaryFiles(options);
   const { bytes, ...tail } = rewritten(reading, { salt: randomId(random), segmentSizeBytes });
   const temporary = path + temporarySuffix;
   const file = await onDisk('open', temporary, () => disk.create(temporary));

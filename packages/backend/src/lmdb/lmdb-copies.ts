@@ -8,12 +8,8 @@ import { type CrashPoints, invariant, StorageError } from '@quorate/base';
 import { CopyCrashPoints } from '../copy-crash-points.ts';
 import type { Copies } from '../defragmenter.ts';
 import type { Engine } from '../engine.ts';
-import { copyReserveBytesMin } from '../view-limit.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
 import { attempt, freeBytesAt, removeStore, renameStore, type StoreDirectory } from './store-files.ts';
-
-/** Free space required in addition to the copy, because the WAL and other files keep growing. */
-const reserveBytes = 64 * 1024 * 1024;
 
 export interface LmdbCopiesOptions {
   readonly directory: StoreDirectory;
@@ -46,7 +42,7 @@ export class LmdbCopies implements Copies {
       const reason = 'Windows cannot replace an open file; save a backup and restore it instead';
       throw new StorageError('backend', 'rename', reason, { path });
     }
-    await this.#assertFreeSpace(bytes + reserveBytes);
+    await this.#assertFreeSpace(bytes);
     await removeStore(copyPath);
     const points = new CopyCrashPoints(crash);
     const engine = await openEngine(copyPath, points);
@@ -54,8 +50,8 @@ export class LmdbCopies implements Copies {
     return engine;
   }
 
-  checkFreeSpace(marginBytes: number): Promise<void> {
-    return this.#options.directory.use(() => this.#assertFreeSpace(copyReserveBytesMin + marginBytes));
+  checkFreeSpace(bytes: number): Promise<void> {
+    return this.#options.directory.use(() => this.#assertFreeSpace(bytes));
   }
 
   async #assertFreeSpace(neededBytes: number): Promise<void> {

@@ -182,7 +182,8 @@ export function kvCodeOf(failure: unknown): KvErrorCode | undefined {
 export function publicError(error: unknown): unknown {
   if (!(error instanceof RpcError)) return error;
   const code = kvErrorCodeOf(error.details);
-  return code === undefined ? error : new KvError(code, { cause: error });
+  // The message may explain the code.
+  return code === undefined ? error : Object.assign(new KvError(code, { cause: error }), { message: error.details });
 }
 
 /** Formats an error on one line, as etcd's tools do. */

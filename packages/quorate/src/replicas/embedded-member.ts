@@ -3,7 +3,7 @@ import { type Clock, CorruptionError, type Meter, Problems, silentMeter, unlessA
 import type { MemberHost, MemberHostContext, Replica, ReplicaStatus } from '@quorate/fleet';
 import { type FormationConfig, startMember } from '@quorate/formation';
 import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
-import { type GuardedMethods, guardedMethods, PromMeter } from '@quorate/runtime';
+import { type GuardedMethods, guardedMethods, PromMeter, watchFiles } from '@quorate/runtime';
 import type { MemberServer } from '@quorate/runtime/serving';
 import {
   type Member,
@@ -17,7 +17,7 @@ import {
 import { findPeersOf } from '../cluster-options.ts';
 import type { MemberLogs } from '../logger.ts';
 import { memberConfigOf, type OpenOptions, settingNames } from '../options.ts';
-import { hasPorts, makeServer } from '../ports.ts';
+import { hasPorts, keyPairsOf, makeServer } from '../ports.ts';
 import type { MemberSetup, Platform, Storage } from './platform.ts';
 
 /** What `open` provides to the replica that it starts. */
@@ -47,6 +47,8 @@ interface Parts {
   readonly member: Member;
   /** The network server, or undefined if the member has no listeners. */
   readonly server: MemberServer | undefined;
+  /** Stops monitoring the disk and the certificates, if no server does that. */
+  readonly unwatchFiles: (() => void) | undefined;
   readonly broken: AbortSignal;
   readonly isStandalone: boolean;
   readonly hasThread: boolean;
@@ -69,6 +71,7 @@ export class EmbeddedHost implements MemberHost {
   readonly #options: OpenOptions;
   readonly #context: ReplicaContext;
   readonly #server: MemberServer | undefined;
+  readonly #unwatchFiles: (() => void) | undefined;
 
   /** On failure, it releases all that it acquired. */
   static async open(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedHost> {
@@ -84,8 +87,13 @@ export class EmbeddedHost implements MemberHost {
     });
     const findPeers = findPeersOf(options.cluster, platform.lookup);
     const base = { ...host, findPeers, startSignal: stop, startNotices: logs.notices, settingNames };
-    const runtime = { ...base, startTimeoutMs: options.timeoutMs, problems: new Problems(base) };
+    const runtime = {
+      ...base,
+      startTimeoutMs: options.timeoutMs,
+      problems: new Problems({ ...base, notices: logs.notices }),
+    };
     let server: MemberServer | undefined;
+    let unwatchFiles: (() => void) | undefined;
     try {
       stop.throwIfAborted();
       server = await makeServer(options, config, {
@@ -95,18 +103,22 @@ export class EmbeddedHost implements MemberHost {
         replica: fleet?.health,
       });
       await server?.listen();
+      if (server === undefined && storage.paths.length > 0) {
+        const keyPairs = keyPairsOf(options);
+        unwatchFiles = await watchFiles(config.walSegmentBytes, { ...runtime, directories: storage.paths, keyPairs });
+      }
     } catch (error) {
       await closePorts(server, runtime);
       throw error;
     }
-    return new EmbeddedHost(options, context, { config, runtime }, server);
+    return new EmbeddedHost(options, context, { config, runtime }, { server, unwatchFiles });
   }
 
   private constructor(
     options: OpenOptions,
     context: ReplicaContext,
     setup: MemberSetup,
-    server: MemberServer | undefined,
+    { server, unwatchFiles }: Pick<Parts, 'server' | 'unwatchFiles'>,
   ) {
     const { config, runtime } = context.platform.adaptMember?.(setup) ?? setup;
     this.config = config;
@@ -115,6 +127,7 @@ export class EmbeddedHost implements MemberHost {
     this.#options = options;
     this.#context = context;
     this.#server = server;
+    this.#unwatchFiles = unwatchFiles;
   }
 
   async serve(member: Member): Promise<EmbeddedMember> {
@@ -127,7 +140,16 @@ export class EmbeddedHost implements MemberHost {
       platform.onMemberStarted?.(member);
       const unwatchLoop = isStandalone || hasThread ? undefined : platform.watchLoop?.(logs.notices);
       const runtime = this.#portRuntime;
-      started = new EmbeddedMember({ runtime, member, server, broken, isStandalone, hasThread, unwatchLoop });
+      started = new EmbeddedMember({
+        runtime,
+        member,
+        server,
+        broken,
+        isStandalone,
+        hasThread,
+        unwatchLoop,
+        unwatchFiles: this.#unwatchFiles,
+      });
       const known = published(member, this.#context);
       await unlessAborted(unlessAborted(server?.serve(member, known) ?? known, stop), broken);
       return started;
@@ -138,6 +160,7 @@ export class EmbeddedHost implements MemberHost {
   }
 
   close(): Promise<void> {
+    this.#unwatchFiles?.();
     return closePorts(this.#server, this.#portRuntime);
   }
 }
@@ -222,6 +245,7 @@ export class EmbeddedMember implements Replica {
     const { member, server, broken } = this.#parts;
     if (broken.aborted) return;
     this.#closing.abort();
+    this.#parts.unwatchFiles?.();
     this.#parts.unwatchLoop?.();
     if (member.hasFailed) await server?.stop(undefined, 0);
     else await (server === undefined ? member.stop() : server.stop(member));
@@ -241,6 +265,7 @@ export class EmbeddedMember implements Replica {
   }
 
   readonly #fail = (): void => {
+    this.#parts.unwatchFiles?.();
     this.#parts.unwatchLoop?.();
     this.channel.stop();
     this.#calls.stop();

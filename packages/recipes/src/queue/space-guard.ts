@@ -61,7 +61,9 @@ export class SpaceGuard {
       this.#admittedBytes += costBytes;
       return;
     }
-    const cause = new Error(`the remaining space is reserved for the workers of queue ${this.#keys.name}`);
+    const cause = new Error(
+      `the store's quota or disk is almost full, and the remaining space is reserved for the workers of queue ${this.#keys.name}`,
+    );
     throw new KvError('noSpace', { cause });
   }
 

@@ -10,12 +10,7 @@ const sizes = { segmentBytes: 16 * mebibyte, storeBytes: gibibyte, storeInUseByt
 
 test.each<[string, number, number, string | undefined]>([
   ['half of the disk', 50 * gibibyte, 100 * gibibyte, undefined],
-  [
-    'just under 10%',
-    9 * gibibyte,
-    100 * gibibyte,
-    'warn disk space is low: this member will exit when the disk is full',
-  ],
+  ['just under 10%', 9 * gibibyte, 100 * gibibyte, 'warn disk space is low: free up space, or writes will fail'],
   ['a small share of a huge disk', 30 * gibibyte, 10_000 * gibibyte, undefined],
   ['less than the WAL reserve', 31 * mebibyte, gibibyte, 'error the disk is almost full: free up space'],
   ['less than the store size', gibibyte, 3 * gibibyte, 'warn not enough disk space for a second copy of the store'],

@@ -108,13 +108,12 @@ export function spaceProblem(path: string, capacity: DiskCapacity, sizes: Member
   const copyBytes = storeInUseBytes + reserveBytes;
   // Defragmentation needs space for a copy of the live data, and frees the rest.
   const canShrink = freeBytes > copyBytes && storeBytes - storeInUseBytes > freeBytes;
-  const run = canShrink ? 'kvctl defrag' : undefined;
-  const facts = { path, free, freeBytes, sizeBytes, run };
+  const facts = { path, free, freeBytes, sizeBytes, ...(canShrink && { run: 'kvctl defrag' }) };
   if (freeBytes < reserveBytes) {
     return { level: 'error', message: 'the disk is almost full: free up space, or this member will exit', facts };
   }
   if (freeBytes < Math.min(lowShare * sizeBytes, lowBytesMax)) {
-    return { level: 'warn', message: 'disk space is low: this member will exit when the disk is full', facts };
+    return { level: 'warn', message: 'disk space is low: free up space, or writes will fail', facts, isNotice: true };
   }
   if (freeBytes >= copyBytes) return undefined;
   const message =

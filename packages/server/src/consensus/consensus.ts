@@ -17,7 +17,7 @@ import { HistoryGuard } from './history-guard.ts';
 import { Leadership } from './leadership.ts';
 import { LeadershipTransfer } from './leadership-transfer.ts';
 import { LocalReads } from './local-reads.ts';
-import { LogCompactor } from './log-compactor.ts';
+import { LogCompactor, type LogCompactorOptions } from './log-compactor.ts';
 import { LogRetention } from './log-retention.ts';
 import type { Proposals } from './proposals.ts';
 import { RaftNode, type RevisionReports } from './raft-node.ts';
@@ -46,6 +46,7 @@ export interface ConsensusOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
   readonly recovered: RecoveredLog;
+  readonly diskLimit?: LogCompactorOptions['diskLimit'];
   /** Must be open before {@link Consensus.start}. */
   readonly state: ReplicatedStateMachine & ReadLeaseState;
   readonly historyReaders: RevisionReports;
@@ -79,7 +80,7 @@ export class Consensus {
   readonly #applyListeners: (() => void)[] = [];
   readonly #restoreListeners: (() => void)[] = [];
 
-  constructor({ config, runtime, recovered, state, historyReaders }: ConsensusOptions) {
+  constructor({ config, runtime, recovered, state, historyReaders, diskLimit }: ConsensusOptions) {
     const { clock, disk, logger, meter, crash, peers, random, onFatal } = runtime;
     const { wal, identity } = recovered;
     const { memberId } = identity;
@@ -120,7 +121,16 @@ export class Consensus {
     const log = { wal, storage, retention: this.#retention };
     const { memory } = runtime;
     const confState = (): ConfState => rawNode.confState();
-    this.#compactor = new LogCompactor({ ...common, ...log, config, confState, memory, disk, spilled: this.#spilled });
+    this.#compactor = new LogCompactor({
+      ...common,
+      ...log,
+      config,
+      confState,
+      memory,
+      disk,
+      diskLimit,
+      spilled: this.#spilled,
+    });
 
     this.node = new RaftNode({
       ...common,

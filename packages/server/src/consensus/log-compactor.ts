@@ -32,6 +32,8 @@ export interface LogCompactorOptions {
   >;
   /** Lowers `logWindowBytesMax`. Undefined without a memory limit. */
   readonly memory?: MemberMemory | undefined;
+  /** Also lowers it. Undefined if the disk's free space does not limit the store. */
+  readonly diskLimit?: { readonly logWindowBytesMax: number } | undefined;
   readonly crash: CrashPoints;
   readonly disk: Pick<Disk, 'freeBytes'>;
   readonly logger: Logger;
@@ -207,8 +209,9 @@ export class LogCompactor {
   }
 
   get #windowBytes(): number {
-    const { config, memory } = this.#options;
-    return Math.min(config.logWindowBytesMax, memory?.sizes.logWindowBytes ?? Number.POSITIVE_INFINITY);
+    const { config, diskLimit, memory } = this.#options;
+    const { logWindowBytesMax: max } = config;
+    return Math.min(max, memory?.sizes.logWindowBytes ?? max, diskLimit?.logWindowBytesMax ?? max);
   }
 }
 

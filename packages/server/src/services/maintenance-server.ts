@@ -21,7 +21,7 @@ import {
   Status,
   StatusResponse,
 } from '@quorate/proto';
-import type { Quota } from '@quorate/quota';
+import type { SpaceLimit } from '@quorate/quota';
 import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { commonVersion, etcdVersion, storageVersion } from '../common/etcd-versions.ts';
 import type { MemberConfig } from '../config.ts';
@@ -59,14 +59,14 @@ export interface MaintenanceServerOptions {
 
 export class MaintenanceServer {
   readonly #options: MaintenanceServerOptions;
-  readonly #quota: Quota;
+  readonly #quota: SpaceLimit;
   readonly #hash: BackendHash;
   readonly #hashes = new SingleFlight();
   readonly #unfinished: UnfinishedBackups;
   readonly #backupDuration: Histogram;
   #backups = 0;
 
-  constructor(options: MaintenanceServerOptions, quota: Quota) {
+  constructor(options: MaintenanceServerOptions, quota: SpaceLimit) {
     const { clock, logger, meter, checksum } = options.runtime;
     this.#options = options;
     this.#quota = quota;

@@ -4,7 +4,7 @@
  */
 import { type Backend, DefragmentError } from '@quorate/backend';
 import type { Counter } from '@quorate/base';
-import type { Quota } from '@quorate/quota';
+import type { SpaceLimit } from '@quorate/quota';
 import type { MemberConfig } from '../config.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from './live-state.ts';
@@ -14,7 +14,7 @@ export interface AutoDefragmenterOptions {
   readonly config: Pick<MemberConfig, 'autoDefrag' | 'compactOnNoSpace'>;
   readonly runtime: Pick<Runtime, 'clock' | 'logger' | 'meter' | 'onFatal' | 'spaceNotices'>;
   readonly live: Pick<LiveState, 'current' | 'isReceivingSnapshot' | 'stopping'>;
-  readonly quota: Quota;
+  readonly quota: SpaceLimit;
   readonly defragmenter: Pick<StoreDefragmenter, 'copy'>;
   /** Called when an estimate, and the run that followed it, have finished. */
   readonly onIdle: () => void;
@@ -56,10 +56,9 @@ export class AutoDefragmenter {
   #retryAtMs: number | undefined;
 
   constructor(options: AutoDefragmenterOptions) {
-    const { config, quota, runtime } = options;
+    const { config, runtime } = options;
     this.#options = options;
-    const isOn = config.autoDefrag === 'auto' ? config.compactOnNoSpace : config.autoDefrag === 'on';
-    this.#isEnabled = isOn && quota.limitBytes > 0;
+    this.#isEnabled = config.autoDefrag === 'auto' ? config.compactOnNoSpace : config.autoDefrag === 'on';
     this.#runs = runtime.meter.counter({
       name: 'quorate_auto_defrag_total',
       help: 'Number of completed automatic defragmentations.',
@@ -101,7 +100,8 @@ export class AutoDefragmenter {
     const backend = live.current?.backend;
     if (backend === undefined) return;
     const inUseBytes = backend.sizeInUseBytes();
-    if (inUseBytes >= startFraction * quota.limitBytes) this.#startIfChanged();
+    // On a disk, the copy has to start while it still fits.
+    if (quota.isDiskBound || inUseBytes >= startFraction * quota.limitBytes) this.#startIfChanged();
     if (this.#phase.at !== 'copying') return;
     if (live.isReceivingSnapshot) backend.runningCopy.giveWay('a snapshot is replacing the store');
     else if (quota.limitBytes - inUseBytes <= expediteFraction * this.#phase.freeBytes) backend.runningCopy.expedite();
@@ -116,7 +116,7 @@ export class AutoDefragmenter {
 
   #startIfChanged(): void {
     const { live, onIdle, quota, runtime } = this.#options;
-    if (!this.#isEnabled || this.isBusy || live.current === undefined) return;
+    if (!this.#isEnabled || quota.limitBytes === 0 || this.isBusy || live.current === undefined) return;
     const { backend, store } = live.current;
     if (!this.#staysInUse(backend) || runtime.clock.nowMs() < (this.#retryAtMs ?? 0)) return;
     const last = this.#estimated;
@@ -148,7 +148,7 @@ export class AutoDefragmenter {
     logger[level]('defragmenting to free space', { sizeInUseBytes, gapBytes, quotaBytes: quota.limitBytes });
     const startedMs = clock.nowMs();
     try {
-      const done = await defragmenter.copy(backend, 'background');
+      const done = await defragmenter.copy(backend, 'background', gapBytes);
       if (done === undefined) return;
       this.#runs.add();
       this.#retryAtMs = undefined;

@@ -11,10 +11,11 @@
 import type { ApplyResult } from '@quorate/apply';
 import type { Store } from '@quorate/mvcc';
 import { CompactionRequest, InternalRaftRequest, KvError } from '@quorate/proto';
-import { excessOf, type History, type HistoryLimit, multipleOf, type Quota } from '@quorate/quota';
+import { excessOf, type History, type HistoryLimit, multipleOf, type SpaceLimit } from '@quorate/quota';
 import type { MemberConfig } from '../config.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { Runtime } from '../runtime.ts';
+import type { DiskLimit } from './disk-limit.ts';
 import type { HistoryReaders } from './history-readers.ts';
 import { keepsAllHistory } from './legacy-history.ts';
 import type { LiveState } from './live-state.ts';
@@ -24,7 +25,10 @@ export interface HistoryCompactorOptions {
   readonly runtime: Runtime;
   readonly leadership: Leadership;
   readonly live: LiveState;
-  readonly quota: Quota;
+  readonly quota: SpaceLimit;
+  /** The configured quota, or 0. The history limit does not follow the disk. */
+  readonly quotaBytes: number;
+  readonly disk: Pick<DiskLimit, 'canCompact'> | undefined;
   readonly readers: HistoryReaders;
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
   /** Called when a compaction has freed space. */
@@ -56,12 +60,12 @@ export class HistoryCompactor {
 
   constructor(options: HistoryCompactorOptions) {
     this.#options = options;
-    this.#limit = historyLimitOf(options.config, options.quota);
+    this.#limit = historyLimitOf(options.config, options.quotaBytes);
   }
 
   /** Compacts if the history is too large. Cheap enough to call on every tick. */
   check(): void {
-    const { runtime, leadership, live, quota } = this.#options;
+    const { disk, runtime, leadership, live, quota } = this.#options;
     if (!live.isServing) return;
     const { store, backend } = live.state;
     const keepsAll = keepsAllHistory(this.#options);
@@ -71,7 +75,7 @@ export class HistoryCompactor {
     store.expediteCompaction(
       isUrgent || (limit !== undefined && excessOf(history, multipleOf(limit, expediteFactor)) > 0),
     );
-    if (keepsAll || !leadership.isLeader || this.#isBusy(store)) return;
+    if (keepsAll || !leadership.isLeader || this.#isBusy(store) || disk?.canCompact === false) return;
     const hasSpace = quota.hasHeadroom(backend.sizeInUseBytes());
     const count = this.#excess(history, hasSpace);
     if (count > 0)
@@ -83,8 +87,8 @@ export class HistoryCompactor {
    * Returns false if there is nothing to compact.
    */
   freeSpace(): boolean {
-    const { config, runtime, live } = this.#options;
-    if (!live.isServing || !config.compactOnNoSpace) return false;
+    const { config, disk, runtime, live } = this.#options;
+    if (!live.isServing || !config.compactOnNoSpace || disk?.canCompact === false) return false;
     const { store } = live.state;
     if (!this.#isBusy(store)) {
       const history = historyOf(store);
@@ -147,7 +151,7 @@ function historyOf({ historyBytes, historyCount }: Store): History {
   return { count: historyCount, sizeBytes: historyBytes };
 }
 
-function historyLimitOf({ autoCompaction }: MemberConfig, { limitBytes }: Quota): HistoryLimit | undefined {
+function historyLimitOf({ autoCompaction }: MemberConfig, limitBytes: number): HistoryLimit | undefined {
   if (autoCompaction?.mode !== 'periodic') return undefined;
   const { versionsMax: countMax = Number.POSITIVE_INFINITY, versionBytesMax = Number.POSITIVE_INFINITY } =
     autoCompaction;

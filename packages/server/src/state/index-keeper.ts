@@ -17,6 +17,7 @@ import type { StateMachine } from './state-machine.ts';
 
 export interface IndexKeeperOptions {
   readonly runtime: IndexFileRuntime;
+  readonly disk?: { readonly optionalFileBytesMax: number } | undefined;
   readonly incarnation: bigint;
   /** Minimum number of versions worth saving. Fewer are read from the store just as quickly. */
   readonly versionsMin: number;
@@ -44,6 +45,9 @@ const pausePerMs = 20;
 const msPerVersion = 0.2;
 /** The smallest change worth saving, as a fraction of {@link IndexKeeperOptions.versionsMin}. */
 const fewShare = 1 / 10;
+
+/** A generous estimate of the file's size per version. */
+const versionBytes = 100;
 
 /** Describes the index that is currently in the file. */
 interface Written {
@@ -91,6 +95,7 @@ export class IndexKeeper {
     const { runtime, versionsMin } = this.#options;
     const { versionCount, compactRevision, isCompacting } = state.store;
     if (versionCount < versionsMin || this.#writing !== undefined || isCompacting) return false;
+    if (!this.#fitsDisk(versionCount)) return false;
     const isOld = this.#written?.compacted !== compactRevision;
     const fresh = versionCount - (this.#written?.versions ?? 0);
     if (!isOld && fresh < fewShare * versionsMin) return false;
@@ -129,8 +134,12 @@ export class IndexKeeper {
     const { versionCount: versions, compactRevision: compacted } = store;
     if (position === undefined || versions < versionsMin) return;
     if (this.#written?.versions === versions && this.#written.compacted === compacted) return;
-    const pieces = store.imageOfIndex();
+    const pieces = this.#fitsDisk(versions) ? store.imageOfIndex() : undefined;
     if (pieces !== undefined) await writeIndexFile(runtime, position, pieces);
+  }
+
+  #fitsDisk(versionCount: number): boolean {
+    return versionCount * versionBytes <= (this.#options.disk?.optionalFileBytesMax ?? Number.POSITIVE_INFINITY);
   }
 
   async #write(state: StateMachine): Promise<void> {

@@ -23,6 +23,7 @@ import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
+import type { DiskLimit } from './disk-limit.ts';
 import { removeIndexFile } from './index-file.ts';
 import { IndexKeeper } from './index-keeper.ts';
 import { endsPendingRecovery } from './pending-recovery.ts';
@@ -33,6 +34,7 @@ export interface LiveStateOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
   readonly identity: PeerIdentity;
+  readonly disk?: Pick<DiskLimit, 'compactionRowsMax' | 'optionalFileBytesMax'> | undefined;
   /** Its sync latency throttles snapshot transfers. */
   readonly wal: Wal;
   /** The index after which a pending recovery can take effect. */
@@ -72,7 +74,7 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   #pendingRecoveryIndex: number | undefined;
 
   constructor(options: LiveStateOptions) {
-    const { config, runtime, identity, wal } = options;
+    const { config, disk, runtime, identity, wal } = options;
     const { backends, checksum, clock, crash, logger, meter, onFatal, peers } = runtime;
     const { clusterId, incarnation } = identity;
     this.#options = options;
@@ -87,7 +89,13 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
     this.#snapshotter = snapshotter;
     const { snapshotBytesPerSecond: bytesPerSecond } = config;
     this.transfer = new SnapshotPacing({ clock, logger, meter, peers, snapshotter, wal, bytesPerSecond });
-    this.#indexKeeper = new IndexKeeper({ runtime, incarnation, versionsMin: config.indexFileVersionsMin, pause });
+    this.#indexKeeper = new IndexKeeper({
+      disk,
+      runtime,
+      incarnation,
+      versionsMin: config.indexFileVersionsMin,
+      pause,
+    });
     this.#slowApplies = new SlowApplies({ clock, logger, meter, warningApplyMs: config.warningApplyMs });
   }
 
@@ -167,12 +175,13 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   }
 
   async #open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
-    const { config, runtime, identity } = this.#options;
+    const { config, disk, runtime, identity } = this.#options;
     const budget = runtime.memory?.budget;
     const { consensus, authListener, membersChanged } = this.#listeners;
     const { headers, proposals, rawNode } = consensus;
     const state = await StateMachine.open({
       config,
+      disk,
       runtime,
       memberId: identity.memberId,
       backend,

@@ -85,7 +85,7 @@ function request(space: SpaceGate, name: string, cost = 10): void {
   const sinceMs = clock.nowMs();
   const attempt = (): void => {
     if (write.isDone) return;
-    if (space.admits(cost, undefined, sinceMs)) outcomes.push(`${name}: made`);
+    if (space.admits(write, sinceMs)) outcomes.push(`${name}: made`);
     else space.wait(write, sinceMs);
   };
   const write = new Write(undefined, InternalRaftRequest.create(), { fail } as Reply<unknown>, cost, attempt);
@@ -241,7 +241,9 @@ test('counts staged, uncommitted bytes against the quota', () => {
   inUseBytes = 600;
   stagedBytes = 300;
   const space = gate();
-  expect([99, 100].map((cost) => space.admits(cost))).toEqual([true, false]);
+  expect(
+    [99, 100].map((cost) => space.admits({ call: undefined, cost, request: InternalRaftRequest.create() })),
+  ).toEqual([true, false]);
 });
 
 test('keeps the alarm while staged writes fill the quota', () => {

@@ -1,19 +1,14 @@
 /**
  * Enforces the space quota. When it is exhausted, rejects writes and raises the NOSPACE alarm,
  * which stops the whole cluster from growing, and disarms it once space is free. Automatic compaction
- * and defragmentation are tried first, and writes that do not fit wait for them.
+ * and defragmentation are tried first, and writes that do not fit wait for them. A full disk is
+ * treated in the same way, except that it raises no alarm.
  */
 import type { ApplyResult } from '@quorate/apply';
 import type { Clock, MemberId } from '@quorate/base';
-import {
-  AlarmRequest,
-  AlarmRequestAlarmAction,
-  AlarmType,
-  InternalRaftRequest,
-  KvError,
-  type RequestId,
-} from '@quorate/proto';
+import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Quota } from '@quorate/quota';
+import type { DiskLimit } from './disk-limit.ts';
 import type { StateMachine } from './state-machine.ts';
 import type { Write } from './write.ts';
 
@@ -21,6 +16,8 @@ export interface SpaceGateOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly quota: Quota;
+  /** Undefined if the disk's free space does not limit the store. */
+  readonly disk?: Pick<DiskLimit, 'admits' | 'measure' | 'rejection'> | undefined;
   readonly isLeader: () => boolean;
   /** Returns false while a snapshot is being installed. */
   readonly isServing: () => boolean;
@@ -40,6 +37,9 @@ export interface SpaceGateOptions {
   readonly timeoutMs: number;
 }
 
+/** What the gate needs to know about a write. */
+type Admission = Pick<Write, 'call' | 'cost' | 'request'>;
+
 interface Wait {
   readonly sinceMs: number;
   /** All the writes that the same connection has queued. */
@@ -56,6 +56,8 @@ export class SpaceGate {
   readonly #waiting = new Map<Write, Wait>();
   /** Whether a proposal to raise or disarm the alarm is in flight. */
   #isChangingAlarm = false;
+  /** Whether a measurement is confirming that the disk is full. */
+  #isMeasuring = false;
   #isStopped = false;
   #settling: (() => void)[] = [];
   /** When another member's alarm was first seen, and the earliest time to disarm another. */
@@ -68,13 +70,16 @@ export class SpaceGate {
   }
 
   /**
-   * Whether a write of `cost` bytes currently fits in this member's quota, or is marked so that it
+   * Whether a write currently fits in this member's quota and on its disk, or is marked so that it
    * cannot use any space. A member that is not serving rejects the write later. A write that has
    * waited for one timeout since `sinceMs` only needs to fit after the running defragmentation.
    */
-  admits(cost: number, id?: RequestId, sinceMs?: number): boolean {
+  admits(write: Admission, sinceMs?: number): boolean {
+    const { call, cost } = write;
     const { disarms, isServing, memberId, reclaimableBytes, state, withheldBytes } = this.#options;
-    if (cost === 0 || id?.isOverQuota === true || !isServing()) return true;
+    if (!isServing() || call?.requestId?.isOverQuota === true) return true;
+    if (!this.#fitsDisk(write)) return false;
+    if (cost === 0) return true;
     const isOverdue = sinceMs !== undefined && this.#isOverdue(sinceMs);
     const fits = isOverdue ? this.#fits(cost, reclaimableBytes?.()) : this.#fits(cost + (withheldBytes?.() ?? 0));
     return fits && (!disarms || !state().alarms.has(memberId, AlarmType.NOSPACE));
@@ -88,7 +93,7 @@ export class SpaceGate {
   wait(write: Write, sinceMs: number, queued: Iterable<Write> = [write]): void {
     write.isWaiting = true;
     if (this.#isStopped) write.resume(new KvError('stopped'));
-    else if (write.hasFoundNoSpace || this.#hasTimedOut(write, sinceMs)) reject(write);
+    else if (write.hasFoundNoSpace || this.#hasTimedOut(write, sinceMs)) this.#reject(write);
     // If other writes were already waiting, space is already being freed.
     else if (this.#waiting.set(write, { sinceMs, queued }).size === 1) this.check();
   }
@@ -108,18 +113,21 @@ export class SpaceGate {
       return;
     }
     const isRaised = state().alarms.has(memberId, AlarmType.NOSPACE);
-    const admitted = this.#take((write, { sinceMs }) => write.isDone || this.admits(write.cost, undefined, sinceMs));
+    const admitted = this.#take((write, { sinceMs }) => write.isDone || this.admits(write, sinceMs));
     for (const write of admitted) write.resume();
     // The writes behind those may have raised the alarm.
     if (this.#isChangingAlarm) return;
     // Writes that wait only for withheld space are no reason to discard history.
     const lacksSpace = isRaised || [...this.#waiting.keys()].some(({ cost }) => !this.#fits(cost));
-    if (!lacksSpace || freeSpace()) {
-      this.#take((write, { sinceMs }) => this.#hasTimedOut(write, sinceMs)).forEach(reject);
+    const lacksDisk = [...this.#waiting.keys()].some((write) => !this.#fitsDisk(write));
+    if (!(lacksSpace || lacksDisk) || freeSpace()) {
+      this.#take((write, { sinceMs }) => this.#hasTimedOut(write, sinceMs)).forEach(this.#reject);
     } else if (isRaised) {
-      this.#take().forEach(reject);
-    } else {
+      this.#take().forEach(this.#reject);
+    } else if (lacksSpace) {
       this.#changeAlarm(AlarmRequestAlarmAction.ACTIVATE, memberId, () => this.#rejectOversized());
+    } else {
+      this.#confirmFullDisk();
     }
   }
 
@@ -143,8 +151,8 @@ export class SpaceGate {
   }
 
   /** Asks for admission again, because the wait may have ended since the caller asked. */
-  #hasTimedOut({ cost }: Write, sinceMs: number): boolean {
-    return this.#isOverdue(sinceMs) && !this.admits(cost, undefined, sinceMs);
+  #hasTimedOut(write: Write, sinceMs: number): boolean {
+    return this.#isOverdue(sinceMs) && !this.admits(write, sinceMs);
   }
 
   #isOverdue(sinceMs: number): boolean {
@@ -153,6 +161,20 @@ export class SpaceGate {
 
   #fits(cost: number, reclaimableBytes = 0): boolean {
     return this.#options.quota.allows(cost, this.#usedBytes() - reclaimableBytes);
+  }
+
+  #fitsDisk({ request, cost }: Admission): boolean {
+    return this.#options.disk?.admits(request, cost) !== false;
+  }
+
+  /** Rejects only after a new measurement, because space may just have been freed. */
+  #confirmFullDisk(): void {
+    if (this.#isMeasuring) return;
+    this.#isMeasuring = true;
+    void this.#options.disk?.measure().then(() => {
+      this.#isMeasuring = false;
+      this.#rejectOversized();
+    });
   }
 
   #usedBytes(): number {
@@ -167,9 +189,9 @@ export class SpaceGate {
   #rejectOversized(): void {
     if (!this.#options.isServing()) return;
     for (const { queued } of this.#waiting.values()) {
-      for (const write of queued) write.hasFoundNoSpace ||= !this.#fits(write.cost);
+      for (const write of queued) write.hasFoundNoSpace ||= !this.#fits(write.cost) || !this.#fitsDisk(write);
     }
-    this.#take((write) => write.hasFoundNoSpace).forEach(reject);
+    this.#take((write) => write.hasFoundNoSpace).forEach(this.#reject);
     if (this.#waiting.size > 0) this.check();
   }
 
@@ -245,12 +267,13 @@ export class SpaceGate {
       done(outcome);
     });
   }
-}
 
-/** Rejects a write for lack of space. An earlier attempt may have been applied, so only the log can reject a retry. */
-function reject(write: Write): void {
-  const id = write.call?.requestId;
-  const isRetry = id !== undefined && id.attempt > 0;
-  if (isRetry) id.isOverQuota = true;
-  write.resume(isRetry ? undefined : new KvError('noSpace'));
+  /** Rejects a write for lack of space. An earlier attempt may have been applied, so only the log can reject a retry. */
+  readonly #reject = (write: Write): void => {
+    const id = write.call?.requestId;
+    const isRetry = id !== undefined && id.attempt > 0;
+    if (isRetry) id.isOverQuota = true;
+    const diskError = this.#fitsDisk(write) ? undefined : this.#options.disk?.rejection(write.cost);
+    write.resume(isRetry ? undefined : (diskError ?? new KvError('noSpace')));
+  };
 }

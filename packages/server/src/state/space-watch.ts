@@ -5,7 +5,7 @@
  */
 
 import type { Gauge, Logger, Meter } from '@quorate/base';
-import type { Quota, QuotaPressure } from '@quorate/quota';
+import type { QuotaPressure, SpaceLimit } from '@quorate/quota';
 import type { SpaceAdvice } from '../runtime.ts';
 
 const levels: Readonly<Record<QuotaPressure, number>> = { none: 0, high: 1, critical: 2, exceeded: 3 };
@@ -15,6 +15,9 @@ const levels: Readonly<Record<QuotaPressure, number>> = { none: 0, high: 1, crit
  */
 const historyFraction = 0.5;
 const historyLevel = 0.5;
+
+/** A disk's limit varies with the size of the WAL, so a level ends only when it would with this factor more in use. */
+const diskHysteresis = 1.15;
 
 const disarm = 'kvctl alarm disarm';
 
@@ -28,7 +31,7 @@ export const kvdAdvice: SpaceAdvice = {
 };
 
 export interface SpaceWatchOptions {
-  readonly quota: Quota;
+  readonly quota: SpaceLimit;
   readonly logger: Logger;
   readonly meter: Meter;
   readonly advice: SpaceAdvice;
@@ -98,7 +101,8 @@ export class SpaceWatch {
     if (fields.isFreeingSpace) return;
     const level = this.#levelOf(fields);
     if (level > this.#level) this.#warn(level, fields);
-    this.#level = level;
+    const heldLevel = quota.isDiskBound ? this.#levelOf({ ...fields, inUseBytes: diskHysteresis * inUseBytes }) : 0;
+    this.#level = Math.max(level, Math.min(this.#level, heldLevel));
   }
 
   #disarmFor({ isAlarmed }: SpaceUsage): string {
@@ -126,6 +130,11 @@ export class SpaceWatch {
     const run = this.#commandFor(fields);
     const quotaBytes = quota.limitBytes;
     const share = `${Math.floor((100 * inUseBytes) / quotaBytes)} %`;
+    if (quota.isDiskBound && level !== historyLevel) {
+      const facts = { share, inUseBytes, historyBytes, limitBytes: quotaBytes, ...(run !== '' && { run }) };
+      logger.warn('store is running out of disk space: delete keys, free up space or enlarge the volume', facts);
+      return;
+    }
     const sizes = { share, inUseBytes, historyBytes, quotaBytes };
     if (run === '') {
       // Partly empty pages count as in use, and automatic defragmentation leaves small gains to the operator.

@@ -5,10 +5,14 @@
 import type { Backend, Defragmentation, DefragmentPriority } from '@quorate/backend';
 import { exponentialBuckets, type Gauge, type Histogram } from '@quorate/base';
 import { DefragmentResponse, KvError } from '@quorate/proto';
+import type { MemberConfig } from '../config.ts';
 import type { Runtime } from '../runtime.ts';
+import type { DiskLimit } from './disk-limit.ts';
 import type { LiveState } from './live-state.ts';
 
 export interface StoreDefragmenterOptions {
+  readonly config: Pick<MemberConfig, 'embedded'>;
+  readonly disk: Pick<DiskLimit, 'workingBytes'> | undefined;
   readonly runtime: Runtime;
   readonly live: LiveState;
 }
@@ -41,12 +45,13 @@ export class StoreDefragmenter {
    * the disk is too full. The store is then unchanged.
    */
   async run(): Promise<DefragmentResponse> {
-    const { live, runtime } = this.#options;
+    const { disk, live, runtime } = this.#options;
     const { logger } = runtime;
     const { backend } = live.state;
     logger.info('defragmenting', { sizeBytes: backend.sizeBytes(), sizeInUseBytes: backend.sizeInUseBytes() });
     try {
-      const done = await this.copy(backend, 'foreground');
+      const gapBytes = disk === undefined ? 0 : await backend.estimateGapBytes(runtime.clock);
+      const done = live.current?.backend === backend ? await this.copy(backend, 'foreground', gapBytes) : undefined;
       if (done === undefined) throw new KvError(live.stopping ? 'stopped' : 'leaderChanged');
       return DefragmentResponse.create();
     } catch (error) {
@@ -56,12 +61,15 @@ export class StoreDefragmenter {
   }
 
   /** Defragments `backend`, and reports a success. Resolves with undefined if the backend is closed first. */
-  async copy(backend: Backend, priority: DefragmentPriority): Promise<Defragmentation | undefined> {
-    const { clock, logger } = this.#options.runtime;
+  async copy(backend: Backend, priority: DefragmentPriority, gapBytes: number): Promise<Defragmentation | undefined> {
+    const { config, disk, runtime } = this.#options;
+    const { clock, logger } = runtime;
+    // Only a standalone member can slow down all writes to match its free space.
+    const reserveBytes = config.embedded === 'standalone' ? disk?.workingBytes : undefined;
     const startedMs = clock.nowMs();
     this.#inflight.set(++this.#running);
     try {
-      const done = await backend.defragment(clock, priority);
+      const done = await backend.defragment(clock, priority, { gapBytes, reserveBytes });
       if (done === undefined) return undefined;
       const tookMs = Math.round(clock.nowMs() - startedMs);
       this.#seconds.observe(tookMs / 1000);

@@ -7,9 +7,10 @@ import { type Clock, Fifo } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { Access } from '../auth/access.ts';
+import type { DiskLimit } from './disk-limit.ts';
 import type { MemoryGate } from './memory-gate.ts';
 import type { SpaceGate } from './space-gate.ts';
-import { Write, type WriteCall } from './write.ts';
+import { NotifyingReply, Write, type WriteCall } from './write.ts';
 
 export interface WriteQueueOptions {
   readonly clock: Clock;
@@ -17,6 +18,8 @@ export interface WriteQueueOptions {
   readonly access: Pick<Access, 'propose'>;
   readonly proposals: { readonly isBacklogged: boolean };
   readonly space: Pick<SpaceGate, 'admits' | 'wait'>;
+  /** Undefined if the disk's free space does not limit the store. */
+  readonly disk: Pick<DiskLimit, 'check' | 'isBacklogged' | 'reserve'> | undefined;
   /** Undefined without a memory limit. */
   readonly memory: Pick<MemoryGate, 'ignores' | 'admits'> | undefined;
 }
@@ -39,16 +42,18 @@ export class WriteQueues {
 
   /** Proposes `request` for its caller in its turn, and replies with the result. Throws KvError. */
   propose(call: WriteCall | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
-    const { access, maxTxnOps, memory, space } = this.#options;
+    const { disk, maxTxnOps, memory, space } = this.#options;
     const cost = costOf(request);
     const queue = this.#queues.get(call?.connection);
     if (call?.embedded === undefined) {
-      if (queue === undefined && space.admits(cost, call?.requestId) && memory?.ignores(request) !== false) {
+      const isNext = queue === undefined && disk?.isBacklogged !== true;
+      if (isNext && space.admits({ call, cost, request }) && memory?.ignores(request) !== false) {
         validate(request, maxTxnOps);
-        access.propose(call, request, reply);
+        proposeAdmitted(this.#options, { call, cost, request, reply });
         return;
       }
-      if (cost > 0 && queue?.lacksSpace === true && this.#isFull()) throw new KvError('tooManyRequests');
+      if (cost > 0 && (queue?.lacksSpace === true || disk?.isBacklogged === true) && this.#isFull())
+        throw new KvError('tooManyRequests');
     }
     (queue ?? this.#open(call)).add(call, request, reply, cost);
   }
@@ -150,6 +155,12 @@ class WriteQueue {
   }
 
   #hasCapacity(): boolean {
+    const { disk } = this.#options;
+    if (disk?.isBacklogged === true) {
+      disk.check();
+      this.#retry(backlogPollMs);
+      return false;
+    }
     if (!this.isEmbedded) return true;
     const { isBacklogged } = this.#options.proposals;
     if (isBacklogged) this.#retry(backlogPollMs);
@@ -163,21 +174,20 @@ class WriteQueue {
       const oldest = firstOf(this.#withoutSpace);
       if (oldest?.isWaiting === false) {
         const sinceMs = Math.max(oldest.heldSinceMs ?? clock.nowMs(), this.#delayedUntilMs);
-        if (space.admits(oldest.cost, oldest.call?.requestId, sinceMs)) return this.#withoutSpace.shift();
+        if (space.admits(oldest, sinceMs)) return this.#withoutSpace.shift();
         space.wait(oldest, sinceMs, this);
         continue;
       }
       const write = firstOf(this.#arrived);
       if (write === undefined) return undefined;
-      if (space.admits(write.cost, write.call?.requestId))
-        return oldest === undefined || write.cost === 0 ? this.#arrived.shift() : undefined;
+      if (space.admits(write)) return oldest === undefined || write.cost === 0 ? this.#arrived.shift() : undefined;
       this.#withoutSpace.push(this.#arrived.shift()!);
     }
   }
 
   /** Proposes or rejects `write`, unless it has to wait for memory. */
   #propose(write: Write): void {
-    const { access, maxTxnOps, memory } = this.#options;
+    const { maxTxnOps, memory } = this.#options;
     try {
       validate(write.request, maxTxnOps);
       if (memory?.admits(write) === false) return;
@@ -185,7 +195,7 @@ class WriteQueue {
         this.#inFlightCount++;
         write.onReply(this.#completed);
       }
-      access.propose(write.call, write.request, write.reply);
+      proposeAdmitted(this.#options, write);
       write.finish();
     } catch (error) {
       write.fail(error);
@@ -210,6 +220,20 @@ class WriteQueue {
     };
     if (delayMs === 0) clock.soon(retry);
     else clock.after(delayMs, retry);
+  }
+}
+
+/** Proposes a write, and counts it against the disk's free space. Throws KvError instead of replying. */
+function proposeAdmitted(
+  { access, disk }: WriteQueueOptions,
+  { call, cost, request, reply }: Pick<Write, 'call' | 'cost' | 'request' | 'reply'>,
+): void {
+  const release = disk?.reserve(request, cost);
+  try {
+    access.propose(call, request, release === undefined ? reply : new NotifyingReply(reply, release));
+  } catch (error) {
+    release?.();
+    throw error;
   }
 }
 

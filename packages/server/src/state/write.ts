@@ -72,7 +72,7 @@ export class Write {
 }
 
 /** Calls `onReply` before it passes on the response or error. */
-class NotifyingReply implements Reply<unknown> {
+export class NotifyingReply implements Reply<unknown> {
   readonly takesMessages: boolean;
   private readonly reply: Reply<unknown>;
   private readonly onReply: () => void;
