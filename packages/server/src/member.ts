@@ -602,7 +602,7 @@ export class Member implements MemberServices {
 
   /** Reports the problems of the member and its clients on every tick. */
   #watchProblems(): void {
-    const { memberId, runtime, consensus, live } = this.#layers;
+    const { memberId, runtime, consensus, disk, live } = this.#layers;
     const { clock, meter, peers } = runtime;
     const { problems, leadership, kv, maintenance, watch, leases, space } = this;
     const watching = new HealthMonitor({
@@ -628,6 +628,7 @@ export class Member implements MemberServices {
       const isUsageStale = usage.pressure === 'none' && clock.nowMs() - (noSpaceSinceMs ?? -Infinity) < usageLagMs;
       if (!isUsageStale && !this.#autoDefragmenter.isEstimating)
         problems.report('alarm', activeAlarm(alarms, usage, this.config.disarmNoSpace));
+      problems.report('full disk', disk?.problem);
       problems.report('reads', kv.expensiveReads);
       problems.report('backups', maintenance.unfinishedBackup);
     });
@@ -723,12 +724,14 @@ function watchSpace(layers: Layers, quota: SpaceLimit, defragmenter: AutoDefragm
   consensus.onTick(() => {
     if (!live.isServing) return;
     const { alarms, backend, store } = live.state;
+    // A store that quickly fills its disk is estimated almost continuously, which must not hide the warning.
+    const isDefragmenting = defragmenter.isBusy && !(quota.isDiskBound && defragmenter.isEstimating);
     watch.check({
       inUseBytes: backend.sizeInUseBytes(),
       historyBytes: store.historyBytes,
       revision: store.currentRevision,
       isAlarmed: alarms.any(AlarmType.NOSPACE),
-      isFreeingSpace: store.isCompacting || defragmenter.isBusy,
+      isFreeingSpace: store.isCompacting || isDefragmenting,
     });
   });
   return watch;

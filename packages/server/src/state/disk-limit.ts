@@ -2,7 +2,7 @@
  * Derives a size limit for the store from the free space of its disk, and accounts for the writes
  * that the last measurement does not include. See docs/internals/full-disks.md for the invariants.
  */
-import { type Clock, keyFromBytes } from '@quorate/base';
+import { type Clock, keyFromBytes, type Problem } from '@quorate/base';
 import { type DeleteRangeRequest, type InternalRaftRequest, KvError, type TxnRequest } from '@quorate/proto';
 import { type DiskReserves, diskReservesOf, tombstoneOverheadBytes } from '@quorate/quota';
 import type { StateMachine } from './state-machine.ts';
@@ -25,6 +25,8 @@ interface Measurement extends DiskReserves {
 }
 
 const idleIntervalMs = 1_000;
+/** How long a full disk stays an active problem after a rejection. */
+const problemMs = 10_000;
 /** The disk space that a write can take, as a multiple of its cost: once in the WAL, and twice in the store. */
 const amplification = 3;
 /** A write may take half of the space, and a large one takes twice its cost. */
@@ -47,6 +49,7 @@ export class DiskLimit {
   /** Undefined until the first measurement, and while the disk does not report its free space. */
   #last: Measurement | undefined;
   #attemptedMs = Number.NEGATIVE_INFINITY;
+  #rejectedMs = Number.NEGATIVE_INFINITY;
   #running: Promise<void> | undefined;
   #next: Promise<void> | undefined;
   /** The cost of the writes that are proposed, and of those that are applied but not yet measured. */
@@ -131,8 +134,16 @@ export class DiskLimit {
     };
   }
 
-  /** Returns the error for a write that does not fit. */
-  rejection(cost: number): KvError {
+  /** The problem to report if a write was rejected recently. */
+  get problem(): Problem | undefined {
+    if (this.#options.clock.nowMs() - this.#rejectedMs > problemMs) return undefined;
+    const facts = { freeBytes: this.freeBytes, advice: 'delete keys, free up space or enlarge the volume' };
+    return { level: 'error', message: 'the disk is full, so this member rejects writes', facts };
+  }
+
+  /** Records that a write did not fit, and returns its error. */
+  reject(cost: number): KvError {
+    this.#rejectedMs = this.#options.clock.nowMs();
     const free = `${Math.floor(this.freeBytes / 1024 ** 2)} MiB`;
     const remedy =
       cost === 0 ? 'delete fewer keys at a time and compact' : 'delete keys and compact, or free up disk space';

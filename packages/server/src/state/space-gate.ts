@@ -17,7 +17,7 @@ export interface SpaceGateOptions {
   readonly clock: Clock;
   readonly quota: Quota;
   /** Undefined if the disk's free space does not limit the store. */
-  readonly disk?: Pick<DiskLimit, 'admits' | 'measure' | 'rejection'> | undefined;
+  readonly disk?: Pick<DiskLimit, 'admits' | 'measure' | 'reject'> | undefined;
   readonly isLeader: () => boolean;
   /** Returns false while a snapshot is being installed. */
   readonly isServing: () => boolean;
@@ -273,7 +273,7 @@ export class SpaceGate {
     const id = write.call?.requestId;
     const isRetry = id !== undefined && id.attempt > 0;
     if (isRetry) id.isOverQuota = true;
-    const diskError = this.#fitsDisk(write) ? undefined : this.#options.disk?.rejection(write.cost);
+    const diskError = this.#fitsDisk(write) ? undefined : this.#options.disk?.reject(write.cost);
     write.resume(isRetry ? undefined : (diskError ?? new KvError('noSpace')));
   };
 }
