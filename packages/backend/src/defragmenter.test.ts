@@ -232,6 +232,21 @@ describe('a background defragmentation', () => {
     await backend.close();
   });
 
+  test("needs no space for the gaps, and only the caller's reserve unless a view is open", async () => {
+    const freeBytes = async (): Promise<number> => 4 * 1024 ** 2;
+    const backend = await quietFactory(await newDirectory(), { freeBytes }).open('db');
+    backend.put(buckets.key, 'large', Buffer.alloc(4 * 1024 ** 2));
+    await backend.commit().done;
+    const space = { gapBytes: 2 * 1024 ** 2, reserveBytes: 1024 ** 2 };
+    const run = (given: typeof space): Promise<unknown> => backend.defragment(new HurriedClock(), 'background', given);
+    await expect(run({ ...space, gapBytes: 0 })).rejects.toThrow('not enough disk space');
+    const view = await backend.openView();
+    await expect(run(space)).rejects.toThrow('not enough disk space');
+    view.close();
+    await expect(run(space)).resolves.toMatchObject({ rows: expect.any(Number) });
+    await backend.close();
+  });
+
   test('gives its disk space to a view that would be canceled', async () => {
     const directory = await newDirectory();
     const hasCopy = (): boolean => existsSync(join(directory, 'db.defrag'));

@@ -9,7 +9,7 @@ export const tombstoneOverheadBytes = 44;
 /** The reserve per key, which covers the tombstone of a key of typical length. */
 const reservePerKeyBytes = 80;
 /** Limits as fractions of the capacity. */
-const reserveFractionMax = 0.2;
+const reserveFractionMax = 0.25;
 const workingFraction = 0.125;
 const workingBytesMax = 64 * mebibyte;
 /** The WAL holds a closed, an active and a preallocated segment. */

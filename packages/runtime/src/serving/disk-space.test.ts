@@ -17,7 +17,8 @@ test.each<[string, number, number, string | undefined]>([
 ])('classifies a disk with %s free', (_what, freeBytes, sizeBytes, expected) => {
   const problem = spaceProblem('/data', { freeBytes, sizeBytes }, sizes);
   expect(problem && `${problem.level} ${problem.message}`).toEqual(expected && expect.stringContaining(expected));
-  expect(problem?.facts).toEqual(problem && expect.objectContaining({ path: '/data', freeBytes, run: undefined }));
+  expect(problem?.facts).toEqual(problem && expect.objectContaining({ path: '/data', freeBytes }));
+  expect(problem?.facts?.['run']).toBeUndefined();
 });
 
 test('suggests defragmentation when the store is mostly free pages', () => {
@@ -39,4 +40,14 @@ test("polls the free space of a directory's disk", async () => {
   expect(clock.timerCount).toBe(1);
   space.stop();
   expect(clock.timerCount).toBe(0);
+});
+
+test('low disk space reaches an application without a logger, but the lack of space for a copy does not', () => {
+  const notices: string[] = [];
+  const warn = (message: string): void => void notices.push(message);
+  const problems = new Problems({ clock: { nowMs: () => 0 }, logger: silentLogger, notices: { ...silentLogger, warn } });
+  const sizes = { segmentBytes: 4 * mebibyte, storeBytes: 700 * mebibyte, storeInUseBytes: 700 * mebibyte };
+  for (const free of [300, 50])
+    problems.report(`${free}`, spaceProblem('data', { freeBytes: free * mebibyte, sizeBytes: gibibyte }, sizes));
+  expect([problems.current.length, notices]).toEqual([2, [expect.stringContaining('disk space is low')]]);
 });

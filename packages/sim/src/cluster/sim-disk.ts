@@ -14,6 +14,8 @@ export interface Device {
   /** Resolves after the latency of `access`. Never settles if the process is dead. */
   wait(access: keyof typeof latencyShares): Promise<void>;
   isFull(): boolean;
+  /** Returns the free space, if the device has a size. */
+  freeBytes?(): number | undefined;
   failsSyncs(): boolean;
 }
 
@@ -58,7 +60,8 @@ export class SimDisk implements Disk {
   }
 
   freeBytes(): Promise<number> {
-    return this.#device.isFull() ? Promise.resolve(0) : this.#disk.freeBytes();
+    const freeBytes = this.#device.isFull() ? 0 : this.#device.freeBytes?.();
+    return freeBytes === undefined ? this.#disk.freeBytes() : Promise.resolve(freeBytes);
   }
 
   makeDirectory(path: string): Promise<void> {

@@ -115,11 +115,15 @@ export class SimMember {
   volume: Volume = new Volume();
   /** Sync latency of the disk in the absence of faults. */
   diskDelayMs: number;
+  /** The disk space for the store's file. If it is set at startup, it limits the store as in an embedded member. */
+  capacityBytes: number | undefined;
   crashCount = 0;
   /** If set, the member starts only in the existing process that this returns. */
   launcher: (() => SimProcess | undefined) | undefined;
   readonly #options: SimMemberOptions;
   readonly #diskStall: Gate;
+  /** The last known size of the store's file, which a startup cannot ask the member for. */
+  #storeBytes = 0;
   /** Armed crash points and their remaining hits. They stay armed across restarts. */
   readonly #armed = new Map<CrashPointName, { hits: number; readonly kind: CrashKind }>();
   readonly #actions = new Map<Moment, () => void>();
@@ -386,6 +390,12 @@ export class SimMember {
     scheduler.after(fraction * delayMs, () => this.#diskStall.pass(simProcess.guard(run)));
   }
 
+  #freeBytes(): number | undefined {
+    if (this.capacityBytes === undefined) return undefined;
+    this.#storeBytes = this.serving?.state.backend.sizeBytes() ?? this.#storeBytes;
+    return this.capacityBytes - this.#storeBytes;
+  }
+
   #runtime(simProcess: SimProcess, memory: MemberMemory): Runtime {
     const { scheduler, random, network, truth, cluster } = this.#options;
     const vary = (max: number): number => (cluster?.variesDisks ? logUniform(random, 1, max) : 1);
@@ -402,8 +412,10 @@ export class SimMember {
           return new Promise((resolve) => this.#afterDisk(simProcess, latencyShares[access], resolve, vary(8)));
         },
         isFull: () => this.conditions.isDiskFull,
+        freeBytes: () => this.#freeBytes(),
         failsSyncs: () => this.conditions.failsSyncs,
       }),
+      limitsToDisk: this.capacityBytes !== undefined,
       backends: whileAlive(
         simProcess,
         this.backends.forProcess({

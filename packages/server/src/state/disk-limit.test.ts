@@ -1,0 +1,117 @@
+import { ManualClock } from '@quorate/base/testing';
+import { op } from '@quorate/client';
+import { DeleteRangeRequest, InternalRaftRequest, RequestOp, TxnRequest } from '@quorate/proto';
+import { beforeEach, expect, test } from 'vitest';
+import { DiskLimit, type DiskLimitOptions } from './disk-limit.ts';
+
+const MiB = 1024 ** 2;
+const anyPut = InternalRaftRequest.create();
+/** Sizes in MiB. */
+let sizes: { free: number; file: number; inUse: number; copy: number };
+let keyCount: number;
+let hasOpenViews: boolean;
+let disk: DiskLimit;
+
+beforeEach(() => {
+  [sizes, keyCount, hasOpenViews] = [{ free: 1_000, file: 0, inUse: 0, copy: 0 }, 0, false];
+  const visitSizes = (_key: string, _end: string, visit: (keyBytes: number) => void): void => {
+    for (let i = 0; i < keyCount; i++) visit(20);
+  };
+  const state = () => ({
+    backend: {
+      sizeBytes: () => sizes.file * MiB,
+      sizeInUseBytes: () => sizes.inUse * MiB,
+      runningCopy: { sizeBytes: sizes.copy * MiB },
+      hasOpenViews,
+    },
+    commits: { commitDurably: async () => 0, untilDurable: async () => 0 },
+    store: { keyCount, read: () => ({ sizes: visitSizes }) },
+  });
+  disk = new DiskLimit({
+    clock: new ManualClock(),
+    segmentBytes: 4 * MiB,
+    freeBytes: async () => sizes.free * MiB,
+    state: state as unknown as DiskLimitOptions['state'],
+  });
+});
+
+/** Returns the limit in MiB after the sizes have changed. */
+async function limitWith(changes: Partial<typeof sizes>): Promise<number> {
+  Object.assign(sizes, changes);
+  await disk.measure();
+  return disk.limitBytes / MiB;
+}
+
+test('the limit stays the same while the file grows, frees pages or is copied', async () => {
+  expect([
+    await limitWith({}),
+    await limitWith({ free: 600, file: 400, inUse: 400 }),
+    await limitWith({ inUse: 100 }),
+    await limitWith({ free: 550, copy: 50 }),
+  ]).toEqual([936, 936, 936, 936]);
+});
+
+test.each([
+  ['70% of 1 GB with tiny values', { free: 300, file: 700, inUse: 700 }, 10e6],
+  ['70% of 100 MB, with its WAL', { free: 30, file: 54, inUse: 54 }, 500_000],
+  ['a small store on 16 MB', { free: 7.5, file: 0.1, inUse: 0.1 }, 100],
+  ['a large disk with 1% free', { free: 20_000, file: 1_900, inUse: 1_900 }, 10e6],
+  ['a disk of unknown size', { free: Number.POSITIVE_INFINITY, file: 1_900, inUse: 1_900 }, 10e6],
+])('admits writes for %s', async (_name, usage, keys) => {
+  keyCount = keys;
+  await limitWith(usage);
+  expect([disk.admits(anyPut, 100_000), disk.isBacklogged]).toEqual([true, false]);
+});
+
+test('free pages admit no write once the WAL has no space', async () => {
+  await limitWith({ free: 4, file: 900, inUse: 100 });
+  expect([disk.admits(anyPut, 300), disk.canCompact]).toEqual([false, true]);
+});
+
+test('writes stay in flight until a measurement follows their response', async () => {
+  await limitWith({ free: 100, file: 900, inUse: 900 });
+  const release = disk.reserve(anyPut, 7 * MiB)!;
+  await disk.measure();
+  expect(disk.isBacklogged).toBe(true);
+  release();
+  expect(disk.isBacklogged).toBe(true);
+  await disk.measure();
+  expect(disk.isBacklogged).toBe(false);
+});
+
+test('free pages stop counting when the file grows despite them, until more are freed', async () => {
+  await limitWith({ free: 64, file: 936, inUse: 500 });
+  expect(await limitWith({ free: 40, file: 960, inUse: 524 })).toBe(500);
+  expect(await limitWith({ inUse: 520 })).toBe(500);
+  expect(await limitWith({ inUse: 400 })).toBe(936);
+});
+
+test('growth under an open view says nothing about the free pages', async () => {
+  hasOpenViews = true;
+  await limitWith({ free: 64, file: 936, inUse: 500 });
+  hasOpenViews = false;
+  expect(await limitWith({ free: 40, file: 960 })).toBe(936);
+});
+
+test('a full store admits deletes, unless their tombstones would fill the disk', async () => {
+  const fields = { key: Buffer.from('a'), rangeEnd: Buffer.from('z'), prevKv: false };
+  const nested = TxnRequest.create({ success: [RequestOp.create({ requestDeleteRange: fields })] });
+  const admitted = (): boolean[] =>
+    [
+      { deleteRange: DeleteRangeRequest.create(fields) },
+      { txn: TxnRequest.create({ failure: [RequestOp.create({ requestTxn: nested })] }) },
+      { txn: TxnRequest.create({ success: [op.delete('key')] }) },
+    ].map((request) => disk.admits(InternalRaftRequest.create(request), 0));
+  keyCount = 100_000;
+  await limitWith({ free: 20, file: 80, inUse: 80 });
+  expect([disk.admits(anyPut, 300), ...admitted()]).toEqual([false, true, true, true]);
+  keyCount = 300_000;
+  expect(admitted()).toEqual([false, false, true]);
+});
+
+test('compactions and the WAL shrink with the free space', async () => {
+  await limitWith({ free: 8, file: 900, inUse: 900 });
+  expect([disk.compactionRowsMax, disk.logWindowBytesMax, disk.canCompact]).toEqual([256, 2 * MiB, true]);
+  await limitWith({ free: 0 });
+  expect(disk.canCompact).toBe(false);
+});

@@ -1,0 +1,81 @@
+/** Runs embedded stores on a small tmpfs, in a private mount namespace. */
+import { execFile, spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { optional } from '@quorate/base/testing';
+import { expect, onTestFinished, test } from 'vitest';
+
+const canMount = optional('unshare as root', spawnSync('unshare', ['--mount', 'true']).status === 0);
+
+/** Runs each program in turn, in its own process, and returns their output. */
+async function onVolume(options: object, ...programs: string[]): Promise<{ lines: string[]; stderr: string }> {
+  const volume = mkdtempSync(join(tmpdir(), 'quorate-volume-'));
+  onTestFinished(() => rmSync(volume, { recursive: true }));
+  const prelude = `
+    import fs from 'node:fs';
+    import { open } from 'quorate';
+    const options = ${JSON.stringify({ ...options, dataDir: join(volume, 'data') })};
+    const other = ${JSON.stringify(join(volume, 'other'))};
+    const leaveFree = (bytes) =>
+      fs.appendFileSync(other, Buffer.alloc(fs.statfsSync(options.dataDir).bavail * 4096 - bytes));`;
+  const script = `mount -t tmpfs -o size=48m tmpfs "$0" || exit; node=$1; shift
+    for program; do "$node" --input-type=module -e "$program"; done; true`;
+  const args = ['--mount', 'sh', '-c', script, volume, process.execPath, ...programs.map((text) => prelude + text)];
+  const { stdout, stderr } = await promisify(execFile)('unshare', args);
+  return { lines: stdout.trimEnd().split('\n'), stderr };
+}
+
+test.for([{}, { shared: true, thread: true }])(
+  'a store with %o outgrows its volume, is killed, and continues after a delete',
+  canMount,
+  async (options) => {
+    const { lines, stderr } = await onVolume(
+      options,
+      `const db = await open(options);
+      const value = 'x'.repeat(100_000);
+      const results = await Promise.allSettled(Array.from({ length: 600 }, (_, i) => db.text.put('doc/' + i, value)));
+      const { code, message } = results.at(-1).reason;
+      console.log(code, message);
+      console.log(results.filter(({ status }) => status === 'fulfilled').length);
+      await new Promise((resolve) => setTimeout(resolve, 300));
+      process.kill(process.pid, 'SIGKILL');`,
+      `const db = await open(options);
+      console.log(await db.text.deletePrefix('doc/'));
+      await db.text.put('key', 'x'.repeat(200_000));
+      await db.close();
+      console.log('continued');`,
+    );
+    const [rejection, acknowledged] = lines;
+    expect(lines, stderr).toEqual([rejection, acknowledged, acknowledged, 'continued']);
+    expect(rejection).toMatch(/^noSpace etcdserver: mvcc: database space exceeded: the disk .* is full/);
+    expect(Number(acknowledged)).toBeGreaterThan(200);
+    expect(stderr).toMatch(/QuorateWarning: .*disk/);
+  },
+);
+
+test('a store without a logger warns of another program, and open says how much space it needs', canMount, async () => {
+  const { lines, stderr } = await onVolume(
+    {},
+    `const db = await open(options);
+    await db.text.put('key', 'value');
+    const warned = new Promise((resolve) => process.once('warning', resolve));
+    leaveFree(4 * 2 ** 20);
+    console.log((await warned).message);
+    await db.close();
+    leaveFree(0);`,
+    `const { code, message, context } = await open(options).catch((error) => error);
+    console.log(code, message);
+    fs.truncateSync(other, fs.statSync(other).size - context.neededBytes);
+    const db = await open(options);
+    await db.text.put('other', 'value');
+    console.log(await db.text.get('key'));
+    await db.close();`,
+  );
+  expect(lines, stderr).toEqual([
+    expect.stringContaining('the disk is almost full'),
+    expect.stringMatching(/^ENOSPC .*open\(\) needs up to 16 MiB of free disk space/),
+    'value',
+  ]);
+});
