@@ -45,7 +45,11 @@ test("polls the free space of a directory's disk", async () => {
 test('low disk space reaches an application without a logger, but the lack of space for a copy does not', () => {
   const notices: string[] = [];
   const warn = (message: string): void => void notices.push(message);
-  const problems = new Problems({ clock: { nowMs: () => 0 }, logger: silentLogger, notices: { ...silentLogger, warn } });
+  const problems = new Problems({
+    clock: { nowMs: () => 0 },
+    logger: silentLogger,
+    notices: { ...silentLogger, warn },
+  });
   const sizes = { segmentBytes: 4 * mebibyte, storeBytes: 700 * mebibyte, storeInUseBytes: 700 * mebibyte };
   for (const free of [300, 50])
     problems.report(`${free}`, spaceProblem('data', { freeBytes: free * mebibyte, sizeBytes: gibibyte }, sizes));
