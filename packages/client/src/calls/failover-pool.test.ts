@@ -162,8 +162,8 @@ describe.each([[['x:1']], [['x:1', 'y:1']]])('behind the balancers %j', (endpoin
   }
 
   describe.each([
-    ['leaderless', 0, 7_000],
-    ['leaderless', 2, 13_000],
+    ['leaderless', 0, 6_000],
+    ['leaderless', 2, 8_000],
     ['vanished', 0, 8_000],
     ['vanished', 2, 12_000],
     ['oneWay', 0, 25_000],

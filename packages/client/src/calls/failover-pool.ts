@@ -38,7 +38,8 @@ const backoff: Backoff = { initialMs: 50, maxMs: 3_000 };
 const parkedStalledChecksMax = 3;
 /** A retired connection that has been silent for as long as two probes needs no further one. */
 const silenceMaxMs = 4_000;
-const trialIntervalMinMs = 2_000;
+/** Most elections are over by then. */
+const firstTrialAfterMs = 2_000;
 const trialIntervalMaxMs = 10_000;
 
 export class FailoverPool extends EndpointPool {
@@ -189,8 +190,8 @@ export class FailoverPool extends EndpointPool {
       const existing = await this.#findServing(connection);
       const trial = existing ? undefined : await this.#tryNewConnection();
       const hasAlternative = existing || trial !== undefined;
-      // A routine check would find a missing leader again, but is slow to find the other faults.
-      if (!hasAlternative && health !== 'leaderless' && connection.hasMonitoredFlights) this.doubt(connection);
+      // Check again within a second, even if only streams wait: a keep-alive's lease is running out.
+      if (!hasAlternative && connection.hasMonitoredFlights) this.doubt(connection);
       // The second probe rules out that an election has ended in between.
       health = hasAlternative ? await this.#probe(connection, kind) : 'unknown';
       if (trial !== undefined) {
@@ -225,7 +226,8 @@ export class FailoverPool extends EndpointPool {
     if (this.#outage === undefined || nowMs - this.#outage.lastTrialMs > 2 * trialIntervalMaxMs)
       this.#outage = { beganMs: nowMs, lastTrialMs: nowMs, trials: 0 };
     const outage = this.#outage;
-    const intervalMs = Math.min(Math.max((nowMs - outage.beganMs) / 4, trialIntervalMinMs), trialIntervalMaxMs);
+    const intervalMs =
+      outage.trials === 0 ? firstTrialAfterMs : Math.min((nowMs - outage.beganMs) / 4, trialIntervalMaxMs);
     // The other endpoints are being dialed anyway.
     const dialers = this.dialers.filter(({ isConnected, connection }) => isConnected && connection!.probes);
     if (nowMs - outage.lastTrialMs < intervalMs || dialers.length === 0 || this.isClosed) return undefined;
