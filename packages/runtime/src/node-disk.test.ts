@@ -34,6 +34,16 @@ async function open(path: string, write: boolean): Promise<DiskFile> {
   return file;
 }
 
+/** Returns a disk that has proved fast, so that it writes on the main thread, and then uses `calls`. */
+async function fastDisk(calls: FileCalls): Promise<NodeDisk> {
+  const current: FileCalls = { ...nodeFileCalls, write: async () => 1, writeNow: () => 1, sync: async () => {} };
+  const fast = new NodeDisk(root, current, () => 0);
+  const file = await create(`proof${opened.length}`, fast);
+  for (let i = 0; i < 50; i++) await file.writeAndSync(0, [Buffer.of(1)]);
+  Object.assign(current, calls);
+  return fast;
+}
+
 /** Simulates short reads and writes, cycling through the sizes in `pieces`. */
 function hesitant(pieces: readonly number[]): FileCalls {
   let turn = 0;
@@ -181,7 +191,7 @@ test('continues after short writes and short reads', async () => {
       fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1, maxLength: 5 }),
       fc.nat(100),
       async (chunks, pieces, position) => {
-        const file = await new NodeDisk(root, hesitant(pieces)).create(`f${run++}`);
+        const file = await (await fastDisk(hesitant(pieces))).create(`f${run++}`);
         const bytes = Buffer.concat(chunks);
         await file.writeAndSync(position, chunks);
         expect(await file.read(position, bytes.length)).toEqual(bytes);
@@ -196,7 +206,7 @@ test('continues after short writes and short reads', async () => {
 
 test('fails instead of looping when a write makes no progress', async () => {
   const idle = { ...nodeFileCalls, write: () => Promise.resolve(0), writeNow: () => 0 };
-  const file = await create('f', new NodeDisk(root, idle));
+  const file = await create('f', await fastDisk(idle));
   await expect(file.writeAndSync(0, [Buffer.from('x')])).rejects.toThrow('wrote zero bytes');
 });
 
@@ -207,7 +217,7 @@ test.each([1, 100_000])('propagates the error of a %d-byte write without retryin
     throw Object.assign(new Error('EIO: i/o error, write'), { code: 'EIO' });
   };
   const failing = { ...nodeFileCalls, write: async () => fail(), writeNow: fail };
-  const file = await create('f', new NodeDisk(root, failing));
+  const file = await create('f', await fastDisk(failing));
   await expect(file.writeAndSync(0, [Buffer.alloc(size)])).rejects.toMatchObject({ code: 'EIO' });
   expect(calls).toBe(1);
 });
@@ -219,15 +229,12 @@ class SlowedDisk {
   readonly disk: NodeDisk;
   readonly #made: string[] = [];
 
-  /** Whether {@link tookMs} also applies to writes in the thread pool. */
-  poolStalls = false;
-
   constructor() {
     const calls: FileCalls = {
       ...nodeFileCalls,
       write: (fd, chunks, position) => {
         this.#made.push('pool');
-        if (this.poolStalls) this.nowMs += this.tookMs;
+        this.nowMs += this.tookMs;
         return nodeFileCalls.write(fd, chunks, position);
       },
       writeNow: (fd, chunks, position) => {
@@ -249,41 +256,52 @@ class SlowedDisk {
   }
 }
 
-test('runs small synced writes on the main thread, and moves to the pool after a stall or several slow writes', async () => {
+/** Makes `count` small writes, and returns how many of them ran on the main thread. */
+async function onMainThread(write: (size: number) => Promise<string[]>, count: number): Promise<number> {
+  const threads: string[] = [];
+  for (let i = 0; i < count; i++) threads.push(...(await write(300)));
+  return threads.filter((thread) => thread === 'now').length;
+}
+
+test.each([0.7, 3])('never writes on the main thread of a disk that takes %d ms, however idle', async (tookMs) => {
   const slowed = new SlowedDisk();
   const write = await slowed.writer();
+  slowed.tookMs = tookMs;
+  expect(await onMainThread(write, 100)).toBe(0);
+  slowed.nowMs += 3_600_000;
+  expect(await onMainThread(write, 1)).toBe(0);
+});
+
+test('runs small synced writes on the main thread only while the disk has proved fast', async () => {
+  const slowed = new SlowedDisk();
+  const write = await slowed.writer();
+  expect(await onMainThread(write, 50)).toBe(0);
   expect(await write(300)).toEqual(['now']);
   expect(await write(100_000)).toEqual(['pool']);
   slowed.tookMs = 30;
-  expect(await write(300)).toEqual(['now']);
-  expect(await write(300)).toEqual(['pool']);
-  slowed.nowMs += 999;
-  expect(await write(300)).toEqual(['pool']);
-  slowed.nowMs += 1;
-  slowed.tookMs = 5;
-  for (let i = 0; i < 3; i++) expect(await write(300)).toEqual(['now']);
+  expect(await onMainThread(write, 1)).toBe(1);
+  slowed.nowMs += 3_600_000;
   slowed.tookMs = 0.1;
-  for (let i = 0; i < 20; i++) expect(await write(300)).toEqual(['now']);
-  slowed.tookMs = 5;
-  const slow: string[] = [];
-  for (let i = 0; i < 10; i++) slow.push(...(await write(300)));
-  expect(slow).toEqual([...Array(3).fill('now'), ...Array(7).fill('pool')]);
+  expect(await onMainThread(write, 25)).toBe(0);
+  await onMainThread(write, 25);
+  slowed.tookMs = 3;
+  expect(await onMainThread(write, 20)).toBe(2);
 });
 
 test('after a stall that delays heartbeats, uses the thread pool for 100 times its duration', async () => {
   const slowed = new SlowedDisk();
   const write = await slowed.writer();
+  await onMainThread(write, 50);
   slowed.tookMs = 1_200;
-  slowed.poolStalls = true;
   expect(await write(300)).toEqual(['now']);
   for (let i = 0; i < 3; i++) {
     slowed.nowMs += 119_000;
     expect(await write(300)).toEqual(['pool']);
   }
   slowed.tookMs = 0.1;
-  slowed.nowMs += 1_000;
-  expect(await write(300)).toEqual(['pool']);
   slowed.nowMs += 119_000;
+  expect(await onMainThread(write, 120)).toBe(0);
+  slowed.nowMs += 1_000;
   expect(await write(300)).toEqual(['now']);
 });
 
@@ -312,7 +330,7 @@ test.runIf(process.platform === 'linux')('writeAndSync uses O_DSYNC, and write d
       return nodeFileCalls.writeNow(fd, chunks, position);
     },
   };
-  const file = await create('f', new NodeDisk(root, watching));
+  const file = await create('f', await fastDisk(watching));
   await file.write(0, Buffer.from('x'));
   await file.writeAndSync(1, [Buffer.from('y')]);
   await file.writeAndSync(1, [Buffer.alloc(100_000)]);

@@ -10,9 +10,9 @@
  * load, each trip to the pool waits for an event loop iteration: with 0.3 ms iterations and
  * 304-byte batches, p50 is 0.38 ms for one trip and 0.71 ms for two.
  *
- * On a fast disk, a small writeAndSync runs on the main thread instead, as {@link SyncWritePolicy}
- * decides. A member that writes so little is otherwise idle, and two thread wakeups cost more than
- * the write: a single caller's put takes 0.08 ms instead of 0.13 ms.
+ * On a disk that has proved fast, a small writeAndSync runs on the main thread instead, as
+ * {@link SyncWritePolicy} decides. A member that writes so little is otherwise idle, and two thread
+ * wakeups cost more than the write: a single caller's put takes 0.08 ms instead of 0.13 ms.
  *
  * Windows has no O_DSYNC, and on macOS it does not flush the drive cache, so both sync explicitly.
  */
@@ -181,15 +181,11 @@ class NodeFile implements DiskFile {
   async writeAndSync(position: number, chunks: readonly Uint8Array[]): Promise<void> {
     const fd = this.#assertWritable();
     const sizeBytes = sizeOf(chunks);
-    const done = this.#syncWrites.allows(sizeBytes)
-      ? this.#syncWrites.run(() => this.#calls.writeNow(fd, chunks, position))
-      : 0;
-    if (done < sizeBytes) {
-      const startedMs = this.#syncWrites.begins();
-      await this.#writeAll(fd, done === 0 ? chunks : skipBytes(chunks, done), position + done);
-      this.#syncWrites.wrote(sizeBytes, startedMs);
-    }
+    const startedMs = this.#syncWrites.begins();
+    const done = this.#syncWrites.allows(sizeBytes) ? this.#calls.writeNow(fd, chunks, position) : 0;
+    if (done < sizeBytes) await this.#writeAll(fd, done === 0 ? chunks : skipBytes(chunks, done), position + done);
     if (this.#isUnsynced || !this.#writesSync) await this.sync();
+    this.#syncWrites.wrote(sizeBytes, startedMs);
   }
 
   async sync(): Promise<void> {

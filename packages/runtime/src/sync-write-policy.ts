@@ -1,6 +1,7 @@
 /**
  * Decides whether a small WAL write runs on the main thread, which is faster on a fast disk, or in
- * libuv's thread pool.
+ * libuv's thread pool, where a stall blocks nothing else. See docs/internals/slow-disks.md for the
+ * invariants.
  */
 
 /**
@@ -8,13 +9,15 @@
  * callers, which the main thread should keep serving.
  */
 const syncBytesMax = 4_096;
-/** If main-thread writes average longer than this, writes use the pool for {@link restMs}. */
-const slowMs = 1;
 /**
- * A single write longer than this has the same effect. Shorter delays may just be CPU scheduling.
+ * A disk is fast while small writes average less than this. Network volumes take longer, and the
+ * main thread would then save under 10% anyway.
  */
-const stallMs = 10;
-const restMs = 1_000;
+const fastMs = 0.5;
+/** The average of an unknown disk. About 50 fast writes bring it below {@link fastMs}. */
+const initialAverageMs = 10;
+/** Weight of each new sample in the moving average. */
+const averageShare = 1 / 16;
 /**
  * After a stall long enough to delay heartbeats, on any thread, writes use the pool for
  * `restPerStall` times its duration. Shared storage tends to stall repeatedly, and each stall on
@@ -24,52 +27,33 @@ const longStallMs = 100;
 const restPerStall = 100;
 /** Larger writes in the pool can be slow even on a healthy disk, so they do not count as stalls. */
 const stallBytesMax = 64 * 1024;
-/** Weight of each new sample in the moving average. */
-const averageShare = 1 / 16;
 
 /** The policy for one disk, shared by all of its files. */
 export class SyncWritePolicy {
   readonly #nowMs: () => number;
-  #averageMs = 0;
+  #averageMs = initialAverageMs;
   #restUntilMs = 0;
 
   constructor(nowMs: () => number) {
     this.#nowMs = nowMs;
   }
 
+  /** Returns whether a write may run on the main thread. */
   allows(sizeBytes: number): boolean {
-    return sizeBytes <= syncBytesMax && this.#nowMs() >= this.#restUntilMs;
+    return sizeBytes <= syncBytesMax && this.#averageMs < fastMs && this.#nowMs() >= this.#restUntilMs;
   }
 
-  /** Runs and times a main-thread write that {@link allows} has approved. */
-  run(write: () => number): number {
-    const startedMs = this.#nowMs();
-    const written = write();
-    const endedMs = this.#nowMs();
-    const tookMs = endedMs - startedMs;
-    this.#averageMs += (tookMs - this.#averageMs) * averageShare;
-    if (tookMs > stallMs || this.#averageMs > slowMs) {
-      this.#restUntilMs = endedMs + restMs;
-      this.#averageMs = 0;
-    }
-    this.#restAfterLongStall(endedMs, tookMs);
-    return written;
-  }
-
-  /** Starts timing a write in the pool; pass the result to {@link wrote}. */
+  /** Starts timing a write on any thread; pass the result to {@link wrote}. */
   begins(): number {
     return this.#nowMs();
   }
 
-  /** Records the completion of a write in the pool. */
+  /** Records that a write is durable. */
   wrote(sizeBytes: number, startedMs: number): void {
     if (sizeBytes > stallBytesMax) return;
     const endedMs = this.#nowMs();
-    this.#restAfterLongStall(endedMs, endedMs - startedMs);
-  }
-
-  #restAfterLongStall(endedMs: number, tookMs: number): void {
-    if (tookMs <= longStallMs) return;
-    this.#restUntilMs = Math.max(this.#restUntilMs, endedMs + tookMs * restPerStall);
+    const tookMs = endedMs - startedMs;
+    if (sizeBytes <= syncBytesMax) this.#averageMs += (tookMs - this.#averageMs) * averageShare;
+    if (tookMs > longStallMs) this.#restUntilMs = Math.max(this.#restUntilMs, endedMs + tookMs * restPerStall);
   }
 }
