@@ -200,7 +200,8 @@ describe('batched compaction', () => {
     expect(f.clock.nowMs()).toBe(startedMs);
   });
 
-  test('waits for a commit after many removals, so that one huge commit does not look like a disk stall', async () => {
+  /** Compacts 30,000 versions alongside `puts` new ones, and returns the most changes that were staged. */
+  async function mostStaged(puts: number): Promise<number> {
     const f = await Fixture.open();
     for (let i = 0; i < 30_000; i++) f.put('a');
     await f.commit();
@@ -210,8 +211,21 @@ describe('batched compaction', () => {
       remove(bucket, key);
       stagedMost = Math.max(stagedMost, f.backend.stagedCount);
     };
-    await compactAndWait(f, 30_001);
-    expect(rows(f)).toEqual(['30001']);
+    const { done } = f.store.compact(30_001);
+    for (let i = 0; i < puts; i++) f.put('b');
+    await f.commit();
+    await f.clock.settle(done);
+    expect(rows(f)).toHaveLength(1 + puts);
+    return stagedMost;
+  }
+
+  test('waits for a commit after 1,000 removals, which a slow disk can finish', async () => {
+    expect(await mostStaged(0)).toBeLessThanOrEqual(1_010);
+  });
+
+  test('stages up to 10,000 removals to outpace fast writers', async () => {
+    const stagedMost = await mostStaged(20_000);
+    expect(stagedMost).toBeGreaterThanOrEqual(10_000);
     expect(stagedMost).toBeLessThanOrEqual(11_000);
   });
 

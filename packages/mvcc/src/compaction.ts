@@ -24,11 +24,10 @@ import type { Compaction, CompactionOptions } from './types.ts';
 export const compactionMarks = { scheduled: 'scheduledCompactRev', finished: 'finishedCompactRev' } as const;
 
 /**
- * Number of staged changes at which compaction waits for a commit. A commit reads one page of each
- * large value that it removes, so a million would take minutes and be mistaken for a fatal disk
- * stall.
+ * Range of the number of staged changes at which compaction waits for a commit. Each removal can
+ * dirty its own page, so the minimum takes about 10 s on a disk with 100 IOPS.
  */
-const stagedMax = 10_000;
+const stagedLimit = { min: 1_000, max: 10_000 } as const;
 
 /** The compact revision of a store that was never compacted. */
 export const neverCompacted = -1;
@@ -68,6 +67,8 @@ interface Job {
   readonly done: Deferred<void>;
   startedMs: number;
   removed: number;
+  /** Number of versions that writers have added since the start. */
+  added: number;
   /** Number of versions in the store after the last batch. */
   left: number;
 }
@@ -97,7 +98,7 @@ export class Compactor {
 
   /** Queues the removal of the rows made obsolete by a compaction to `revision`. */
   schedule(revision: number): Compaction {
-    const job = { revision, done: new Deferred<void>(), startedMs: 0, removed: 0, left: 0 };
+    const job = { revision, done: new Deferred<void>(), startedMs: 0, removed: 0, added: 0, left: 0 };
     this.#waiting.push(job);
     this.#unfinished++;
     this.#maybeStart();
@@ -149,9 +150,10 @@ export class Compactor {
     const { backend, index, rows, clock, crash, metrics, options } = this.#parts;
     const { versions } = index;
     const startedMs = clock.nowMs();
-    const added = this.expedited ? versions.size - job.left : 0;
+    const added = versions.size - job.left;
+    job.added += added;
     const rowsMax = options.commitRowsMax?.() ?? Number.POSITIVE_INFINITY;
-    const most = Math.min(Math.max(options.batchLimit, 2 * added), rowsMax);
+    const most = Math.min(Math.max(options.batchLimit, this.expedited ? 2 * added : 0), rowsMax);
     const removed = index.collect(job.revision, most, (id) => {
       rows.remove(versions.main(id), versions.sub(id), versions.isTombstone(id));
     });
@@ -164,7 +166,8 @@ export class Compactor {
       return;
     }
     crash.hit('compactBetweenBatches');
-    if (backend.stagedCount < stagedMax && backend.stagedCount + most <= rowsMax) this.#scheduleBatch(job);
+    const { stagedCount } = backend;
+    if (stagedCount < stagedMax(job, startedMs) && stagedCount + most <= rowsMax) this.#scheduleBatch(job);
     else {
       const fail = (error: unknown): void => this.#fail(job, error);
       backend.commit().done.then(() => this.#scheduleBatch(job), fail);
@@ -203,4 +206,13 @@ export class Compactor {
     job.done.reject(error);
     this.#parts.onFatal(error);
   }
+}
+
+/**
+ * Returns how many changes may be staged. Small commits could not outpace fast writers, whose rate
+ * also shows that the disk can take larger ones.
+ */
+function stagedMax({ added, startedMs }: Job, nowMs: number): number {
+  const addedPerSecond = (1_000 * added) / Math.max(nowMs - startedMs, 1_000);
+  return Math.min(Math.max(2 * addedPerSecond, stagedLimit.min), stagedLimit.max);
 }
