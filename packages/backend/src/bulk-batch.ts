@@ -5,7 +5,7 @@
 
 /** Target size of an online batch. */
 export const bulkBatchBytes: number = 512 * 1024;
-const bulkBatchRows = 2_000;
+export const bulkBatchRows = 2_000;
 
 /** Offline batches compete with no other writer, so only memory limits their size. */
 const offlineBatchBytes = 16 * 1024 * 1024;

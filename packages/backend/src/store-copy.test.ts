@@ -2,8 +2,10 @@ import { StorageError } from '@quorate/base';
 import { expect, test } from 'vitest';
 import type { Commit, Row } from './backend.ts';
 import type { Engine } from './engine.ts';
+import { formatBucket } from './format.ts';
 import { StoreCopy } from './store-copy.ts';
 import { HurriedClock } from './testing/hurried-clock.ts';
+import { ChangeSet } from './write-buffer.ts';
 
 const unneeded = (): never => {
   throw new Error('not needed');
@@ -34,4 +36,25 @@ test('gives up without pausing commits when the store grows faster than it can b
 test('leaves only the remainder for the commit pause when copying barely outpaces commits', async () => {
   const copy = new StoreCopy({ source: endless(() => 1_000_000), copy: sink(), clock: new HurriedClock() });
   expect(await copy.follow()).toBe(true);
+});
+
+test('an expedited copy scans more rows per sync, but replays no more scattered changes', async () => {
+  const rowCounts: number[] = [];
+  let next = 0;
+  const row = (): Row => ({ key: String(next++).padStart(9, '0'), value: Buffer.alloc(100) });
+  const source = { ...endless(() => 1e9), cursor: () => ({ next: row, close: () => {} }) };
+  const write: Engine['write'] = (batch) => {
+    rowCounts.push(batch.count);
+    if (rowCounts.length === 1) copy.expedite();
+    if (rowCounts.length === 2) {
+      const removals = new ChangeSet();
+      for (let i = 0; i < 4_500; i++) removals.set(formatBucket, String(i).padStart(9, '0'), null);
+      copy.committed(removals);
+    }
+    if (rowCounts.length === 5) copy.cancel();
+    return sink().write(batch);
+  };
+  const copy: StoreCopy = new StoreCopy({ source, copy: { ...sink(), write }, clock: new HurriedClock() });
+  await copy.follow();
+  expect(rowCounts).toEqual([2_000, 8_000, 2_000, 2_000, 8_000]);
 });

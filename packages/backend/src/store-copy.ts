@@ -6,7 +6,7 @@
  */
 import { type Clock, type Key, nextTurn, StorageError, sleep } from '@quorate/base';
 import { allBuckets, type Bucket, bucketIdMax } from './buckets.ts';
-import { bulkBatchBytes, isBulkBatchFull } from './bulk-batch.ts';
+import { bulkBatchBytes, bulkBatchRows, isBulkBatchFull } from './bulk-batch.ts';
 import type { Engine } from './engine.ts';
 import { formatBucket } from './format.ts';
 import type { Change } from './row-cursor.ts';
@@ -34,6 +34,12 @@ const remainderCount = 20_000;
  */
 const chaseFactor = 4;
 const remainderBytesMax = 64 * 1024 * 1024;
+
+/**
+ * Limits of an expedited batch, which must not spend most of its time on syncs. Missed changes keep
+ * the usual row limit, because each can dirty its own page.
+ */
+const expeditedBatch = { bytes: 4 * 1024 * 1024, rows: 8_000 } as const;
 
 /** All buckets in storage order, including the format row. */
 const copied: readonly Bucket[] = [formatBucket, ...allBuckets];
@@ -120,7 +126,7 @@ export class StoreCopy {
     this.#failure = error;
   }
 
-  /** Stops pausing between batches. */
+  /** Stops pausing between batches, and makes them larger. */
   expedite(): void {
     this.#isExpedited = true;
   }
@@ -137,25 +143,27 @@ export class StoreCopy {
   /** Builds the next batch from missed changes first, and then from the scan. */
   async #nextBatch(): Promise<ChangeSet> {
     const batch = new ChangeSet();
-    this.#catchUp(batch);
-    while (!isFull(batch) && !this.#atEnd) {
+    if (!this.#catchUp(batch)) return batch;
+    while (!this.#isFull(batch) && !this.#atEnd) {
       this.#readRows(batch);
       await nextTurn(this.#options.clock);
     }
     return batch;
   }
 
-  #catchUp(batch: ChangeSet): void {
-    while (!isFull(batch)) {
+  /** Adds missed changes to `batch`, and returns whether all of them fit. */
+  #catchUp(batch: ChangeSet): boolean {
+    while (!this.#isFull(batch) && batch.count < bulkBatchRows) {
       const next = this.#catchingUp.next();
       if (next.done !== true) {
         batch.setIn(...next.value);
         continue;
       }
-      if (this.#missed.count === 0) return;
+      if (this.#missed.count === 0) return true;
       this.#catchingUp = this.#missed.all();
       this.#missed = new ChangeSet();
     }
+    return false;
   }
 
   /** Continues the scan for one time slice. */
@@ -171,7 +179,7 @@ export class StoreCopy {
     const untilMs = clock.nowMs() + sliceMs;
     const rows = source.cursor(bucket, { from: this.#from });
     try {
-      for (let n = 1; !isFull(batch); n++) {
+      for (let n = 1; !this.#isFull(batch); n++) {
         const row = rows.next();
         if (row === undefined) {
           this.#bucketId = bucket.id + 1;
@@ -187,8 +195,9 @@ export class StoreCopy {
       rows.close();
     }
   }
-}
 
-function isFull(batch: ChangeSet): boolean {
-  return isBulkBatchFull(batch.count, batch.bytes);
+  #isFull({ count, bytes }: ChangeSet): boolean {
+    if (!this.#isExpedited) return isBulkBatchFull(count, bytes);
+    return bytes >= expeditedBatch.bytes || count >= expeditedBatch.rows;
+  }
 }
