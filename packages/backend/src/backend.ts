@@ -171,7 +171,7 @@ export interface CopySpace {
 /** The copy that a defragmentation is writing. Without one, it is empty and its methods do nothing. */
 export interface RunningCopy {
   readonly sizeBytes: number;
-  /** Stops pausing between batches. */
+  /** Stops pausing between batches, and makes them larger. */
   expedite(): void;
   /** Fails a background defragmentation with `reason`, unless it is in its final steps. */
   giveWay(reason: string): void;
@@ -225,10 +225,10 @@ export interface Backend {
   /** Total size of the staged keys and values. */
   readonly stagedBytes: number;
   /**
-   * Total time for which the store has waited for libuv's thread pool rather than for its disk. It
-   * grows during a wait, and omits those shorter than about two seconds.
+   * Whether a single disk operation has been running for a minute, so that the disk is probably
+   * hung. Waiting for libuv's thread pool does not count.
    */
-  readonly poolWaitMs: number;
+  readonly isStalled: boolean;
   /**
    * Commits everything staged as one atomic batch. Commits run one at a time, and a queued commit
    * includes whatever is staged when it starts. An empty commit still waits for earlier ones. After

@@ -44,8 +44,8 @@ export interface BufferedBackendOptions {
   readonly crash: CrashPoints;
   /** The etcd_disk_backend_commit_duration_seconds histogram. */
   readonly commitSeconds: Histogram;
-  /** The source of {@link Backend.poolWaitMs}. In-memory engines omit it. */
-  readonly pool?: { readonly waitedMs: number };
+  /** The source of {@link Backend.isStalled}. In-memory engines omit it. */
+  readonly pool?: { readonly isStalled: boolean };
   /** Returns the free space on the store's disk. In-memory engines omit it. */
   readonly freeBytes?: () => Promise<number>;
   /** Called once the backend has closed and its name can be opened again. */
@@ -184,8 +184,8 @@ export class BufferedBackend implements Backend {
     return this.#buffer.bytes;
   }
 
-  get poolWaitMs(): number {
-    return this.#options.pool?.waitedMs ?? 0;
+  get isStalled(): boolean {
+    return this.#options.pool?.isStalled ?? false;
   }
 
   commit(): Commit {

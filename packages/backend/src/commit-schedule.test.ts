@@ -34,7 +34,6 @@ beforeEach(async () => {
     clock,
     intervalMs: 100,
     opsMax: 50,
-    deadlineMs: 10_000,
     durableMark: 7,
     onFatal: (error) => void fatal.push(error),
   });
@@ -227,7 +226,6 @@ describe('the commit schedule', () => {
     const commit = new Deferred<void>();
     const failing: Backend = Object.create(backend, {
       commit: { value: () => ({ done: commit.promise, durable: commit.promise }) },
-      poolWaitMs: { value: 0 },
       onWriteFailure: { value: () => {} },
       stagedCount: { value: 50 },
       stagedBytes: { value: 50 },
@@ -260,44 +258,13 @@ describe('the commit schedule', () => {
     expect(fatal).toEqual([failure]);
   });
 
-  test('treats a commit that misses its deadline as fatal', async () => {
+  test('outlasts a commit of any duration', async () => {
     holdFlushes = true;
     touch(8, 50);
-    await clock.run(9_999);
-    expect(fatal).toEqual([]);
-    await clock.run(1);
-    expect(String(fatal[0])).toContain('cannot sync backend: commit timed out');
-    expect(fatal).toHaveLength(1);
-  });
-
-  test('restarts the deadline while the store waits for the thread pool, and enforces it afterward', async () => {
-    const drainedAtMs = clock.nowMs() + 100_000;
-    Object.defineProperty(backend, 'poolWaitMs', { get: () => Math.min(clock.nowMs(), drainedAtMs) });
-    holdFlushes = true;
-    touch(8, 50);
-    await clock.run(109_999);
-    expect(fatal).toEqual([]);
-    await clock.run(1);
-    expect(fatal.map(String)).toEqual([expect.stringContaining('commit timed out')]);
-  });
-
-  test('enforces the commit deadline while closing', async () => {
-    holdFlushes = true;
-    touch(8, 50);
-    void schedule.close();
-    await clock.run(10_000);
-    expect(fatal).toHaveLength(1);
-  });
-
-  test('does not fail a commit that finished while the process was paused past the deadline', async () => {
-    holdFlushes = true;
-    touch(8, 50);
-    await clock.run(1);
-    clock.skip(60_000);
-    // After the pause, the first timer fires before the I/O completion is delivered.
-    await clock.run(0);
+    await clock.run(3_600_000);
+    expect([fatal, schedule.durableMark]).toEqual([[], 7]);
     flushes.shift()!();
-    await clock.run(50_000);
+    await clock.run(1);
     expect([fatal, schedule.durableMark]).toEqual([[], 8]);
   });
 

@@ -3,11 +3,10 @@
  * `--backend-batch-limit` or a size threshold. The WAL holds the data until then, so clients never
  * wait for a commit. The schedule tracks the durable index, up to which the WAL can be released.
  *
- * A commit that fails or misses its deadline is fatal, because the store can no longer be trusted
- * to follow the log. Waiting for libuv's thread pool says nothing about the disk, so it restarts the
- * deadline.
+ * A failed commit is fatal, because the store can no longer be trusted to follow the log. A slow one
+ * never is: see docs/internals/slow-disks.md.
  */
-import { type Clock, Deferred, StorageError, type Timer } from '@quorate/base';
+import { type Clock, Deferred, type Timer } from '@quorate/base';
 import type { Backend } from './backend.ts';
 
 /** Staged size that triggers a commit regardless of the interval, to bound memory use. */
@@ -19,8 +18,7 @@ const stagedBytesMax = 32 * 1024 * 1024;
 const cachedBytesMax = 2 * 1024 * 1024;
 /**
  * Writers must wait when this many full batches are staged. With fragmented free pages, lmdb's
- * commit time is quadratic in the batch size, so each batch would outgrow the last until one missed
- * its deadline.
+ * commit time is quadratic in the batch size, so each batch would outgrow the last.
  */
 const behindBatches = 4;
 /**
@@ -45,11 +43,9 @@ export interface CommitScheduleOptions {
   readonly opsMax?: number;
   /** Lowers the staged size that triggers a commit, which is 32 MiB at most. */
   readonly bytesMax?: () => number;
-  /** Time after which a commit that waits for the disk is fatal. Defaults to 60,000. */
-  readonly deadlineMs?: number;
   /** The durable mark at the time the backend was opened. Defaults to 0. */
   readonly durableMark?: number;
-  /** Called once with a StorageError or the backend's error. Must terminate the process. */
+  /** Called once with the backend's error. Must terminate the process. */
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -57,7 +53,6 @@ export class CommitSchedule {
   readonly #options: CommitScheduleOptions;
   readonly #intervalMs: number;
   readonly #opsMax: number;
-  readonly #deadlineMs: number;
   /** The mark that covers everything staged so far. */
   #mark: number;
   #durableMark: number;
@@ -66,7 +61,6 @@ export class CommitSchedule {
   /** The memory of the rows in the running commit. */
   #committingBytes = 0;
   #timer: Timer | undefined;
-  #deadline: Timer | undefined;
   /** The commit in progress. `#next` is the one queued behind it. */
   #running: Promise<void> | undefined;
   #next: Promise<void> | undefined;
@@ -79,7 +73,6 @@ export class CommitSchedule {
     this.#options = options;
     this.#intervalMs = options.intervalMs ?? 100;
     this.#opsMax = options.opsMax ?? 10_000;
-    this.#deadlineMs = options.deadlineMs ?? 60_000;
     this.#durableMark = options.durableMark ?? 0;
     this.#mark = this.#durableMark;
     // Other callers commit too, for example to open a view, and only pass the error to a client.
@@ -139,7 +132,6 @@ export class CommitSchedule {
     await this.#next?.catch(() => {});
     await this.#running?.catch(() => {});
     this.#awaited?.durable.resolve(undefined);
-    this.#deadline?.cancel();
   }
 
   /** Limits early commits to half of the disk's time, because the WAL shares the disk. */
@@ -183,7 +175,6 @@ export class CommitSchedule {
     const mark = this.#mark;
     const { clock } = this.#options;
     const startedMs = clock.nowMs();
-    this.#watch(2);
     this.#committingBytes = stagedMemoryBytes(this.#options.backend);
     try {
       await this.#options.backend.commit().durable;
@@ -192,8 +183,6 @@ export class CommitSchedule {
       throw error;
     } finally {
       this.#committingBytes = 0;
-      this.#deadline?.cancel();
-      this.#deadline = undefined;
     }
     this.#diskIdleAtMs = 2 * clock.nowMs() - startedMs;
     this.#durableMark = Math.max(this.#durableMark, mark);
@@ -203,21 +192,6 @@ export class CommitSchedule {
       this.#awaited = undefined;
     }
     if (this.#next === undefined) this.touched(this.#mark);
-  }
-
-  /**
-   * Enforces the deadline as two consecutive halves. After the process was paused (SIGSTOP, a
-   * debugger, a suspended host), the first timer fires before a finished commit is reported, but
-   * the second does not.
-   */
-  #watch(halves: number): void {
-    const { backend, clock } = this.#options;
-    const { poolWaitMs } = backend;
-    this.#deadline = clock.after(this.#deadlineMs / 2, () => {
-      if (backend.poolWaitMs > poolWaitMs) this.#watch(2);
-      else if (halves > 1) this.#watch(halves - 1);
-      else this.#fail(new StorageError('backend', 'sync', 'commit timed out', { deadlineMs: this.#deadlineMs }));
-    });
   }
 
   #fail(error: unknown): void {

@@ -420,6 +420,16 @@ export class Member implements MemberServices {
     return this.#layers.consensus.historyGuard.lastPosition;
   }
 
+  get isStoreStalled(): boolean {
+    return this.#layers.live.isStalled;
+  }
+
+  /** Elapsed time of the WAL write in progress, or 0. */
+  get walWriteMs(): number {
+    const startedMs = this.#wal.syncStartedAtMs;
+    return startedMs === undefined ? 0 : this.#layers.runtime.clock.nowMs() - startedMs;
+  }
+
   get isLearner(): boolean {
     return this.#layers.consensus.rawNode.learner;
   }

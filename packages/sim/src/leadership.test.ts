@@ -37,6 +37,39 @@ function successionOf(old: SimMember, cluster: SimCluster, limitMs: number): Pro
   );
 }
 
+/** Makes a member's store report a stall, as if only its disk were hung and not the WAL's. */
+function setStoreStalled({ running }: SimMember, value: boolean): void {
+  Object.defineProperty(running!.state.backend, 'isStalled', { value, configurable: true });
+}
+
+test('a member whose store is stalled hands over, stops extending its log, and catches up afterward', async () => {
+  const cluster = await startedCluster(1);
+  const hung = cluster.leader()!;
+  setStoreStalled(hung, true);
+  await successionOf(hung, cluster, 2 * electionMs);
+  const { lastLogPosition, isStoreStalled } = hung.running!;
+  expect(isStoreStalled).toBe(true);
+  let written = 0;
+  for (let i = 0; i < 20; i++) put(cluster.leader()!, `k${i}`, () => written++);
+  await cluster.run(10 * electionMs);
+  expect([written, hung.running!.leadership.isLeader]).toEqual([20, false]);
+  expect(hung.running!.lastLogPosition).toEqual(lastLogPosition);
+  setStoreStalled(hung, false);
+  await cluster.runUntil('agreement', () => cluster.converged(), 30_000);
+  expect(cluster.checkReplicas()).toEqual([]);
+});
+
+test('keeps its leader while all stores are stalled', async () => {
+  const cluster = await startedCluster(1);
+  const leader = cluster.leader()!;
+  const term = termOf(leader);
+  for (const member of cluster.members) setStoreStalled(member, true);
+  await cluster.run(30 * electionMs);
+  for (const member of cluster.members) setStoreStalled(member, false);
+  await cluster.runUntil('agreement', () => cluster.converged(), 30_000);
+  expect([leader.running!.leadership.isLeader, termOf(leader)]).toEqual([true, term]);
+});
+
 test.each([1, 2, 3, 4, 5])(
   'replaces a leader whose disk hangs within two election timeouts, under writes (seed %i)',
   async (seed) => {

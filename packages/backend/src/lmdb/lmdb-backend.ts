@@ -15,7 +15,7 @@
  * After a failed commit the process must exit. `process.exit` syncs nothing in this mode, but
  * unlike SIGKILL or abort, it waits for a hung write.
  */
-import { close, openSync } from 'node:fs';
+import { close } from 'node:fs';
 import { promisify } from 'node:util';
 import type { Clock, CrashPoints, Key } from '@quorate/base';
 import { withNodeImmediates } from '@quorate/base/node';
@@ -31,7 +31,9 @@ import type { ChangeSet } from '../write-buffer.ts';
 import { openError, readError, silenceFailures, writeError } from './lmdb-error.ts';
 import { readersMax } from './lock-file.ts';
 import { keepFreedMemory } from './malloc-threshold.ts';
+import { openForReads } from './open-for-reads.ts';
 import { estimateGapBytes } from './pages/gap-estimate.ts';
+import { GetPrefetcher } from './pages/get-prefetcher.ts';
 import type { ReadCall } from './pages/page-reader.ts';
 import { type ReadAt, readerOf } from './pages/read-at.ts';
 import { RemovedValues } from './pages/removed-values.ts';
@@ -116,6 +118,7 @@ export class LmdbEngine implements Engine {
   readonly #pool: PoolMonitor;
   readonly #read: ReadCall | undefined;
   readonly #removed: RemovedValues;
+  readonly #prefetcher: GetPrefetcher;
   #hasLargeValues = false;
   #sizeBytes = 0;
   #sizeInUseBytes = 0;
@@ -132,12 +135,14 @@ export class LmdbEngine implements Engine {
     this.#rows = new RowWriter(this.#database, this.#database.getStats().pageSize);
     // Open the descriptor now, because defragmentation renames the file later.
     this.#file = { descriptor: openFile(options), id: ++filesOpened };
-    this.#removed = new RemovedValues(this.#file.descriptor, options.read ?? options.pool.groupedReads());
+    this.#removed = new RemovedValues(this.#file.descriptor, options.pool.reads(options.read));
+    this.#prefetcher = new GetPrefetcher(readerOf(this.#file.descriptor));
     this.#measure();
   }
 
   get(bucket: Bucket, key: Key, borrows = false): Buffer | undefined {
     if (key.length > keyLengthMax) return undefined;
+    if (bucket.id === buckets.key.id) this.#prefetcher.beforeGet(key);
     this.#codec.bucketId = bucket.id;
     let stored: Buffer;
     try {
@@ -193,6 +198,7 @@ export class LmdbEngine implements Engine {
     return committed.then(() => {
       // The current read transaction predates the commit.
       database.resetReadTxn();
+      this.#prefetcher.committed();
       this.#measure();
       this.#crash.hit('backendAfterFlush');
     }, this.#failCommit);
@@ -306,7 +312,7 @@ function openDatabase(options: LmdbOptions, codec: KeyCodec, values: ValueReader
 
 function openFile({ path, mapSizeBytes }: LmdbOptions): number {
   try {
-    return openSync(path, 'r');
+    return openForReads(path);
   } catch (error) {
     throw openError(error, path, mapSizeBytes);
   }

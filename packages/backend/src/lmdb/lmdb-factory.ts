@@ -55,7 +55,7 @@ export interface LmdbFactoryOptions {
   readonly directory: string | PinnedDirectory;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Receives the warning about a full thread pool. Defaults to `logger`. */
+  /** Receives the messages about a full thread pool or a stalled disk. Defaults to `logger`. */
   readonly notices?: Logger | undefined;
   readonly meter: Meter;
   readonly crash: CrashPoints;
@@ -85,6 +85,7 @@ export function lmdbBackendFactory(options: LmdbFactoryOptions): BackendFactory 
 
 class LmdbBackendFactory implements BackendFactory {
   readonly #options: LmdbFactoryOptions;
+  readonly #unmonitored: StoreDirectory;
   readonly #directory: StoreDirectory;
   readonly #pool: PoolMonitor;
   readonly #commitSeconds: Histogram;
@@ -99,7 +100,8 @@ class LmdbBackendFactory implements BackendFactory {
     this.#options = options;
     const { directory, clock, logger, notices = logger, meter } = options;
     this.#pool = new PoolMonitor(clock, notices);
-    this.#directory = monitored(typeof directory === 'string' ? unpinned(directory) : directory, this.#pool);
+    this.#unmonitored = typeof directory === 'string' ? unpinned(directory) : directory;
+    this.#directory = monitored(this.#unmonitored, this.#pool);
     this.#commitSeconds = meter.histogram(
       {
         name: 'etcd_disk_backend_commit_duration_seconds',
@@ -137,7 +139,9 @@ class LmdbBackendFactory implements BackendFactory {
     try {
       const { directory } = this.#options;
       if (typeof directory === 'string') await makeDirectory(resolve(directory));
-      return await this.#directory.use((root) => this.#openAt(name, storePath(root, name), reading));
+      // Opening verifies the entire store.
+      const opening = this.#unmonitored.use((root) => this.#openAt(name, storePath(root, name), reading));
+      return await this.#pool.watchUnlimited(opening);
     } catch (error) {
       this.#open.delete(name);
       throw error;

@@ -1,4 +1,4 @@
-/** A full thread pool delays commits and is reported, but only a hung disk is fatal. */
+/** A full thread pool delays commits and is reported, but only a hung disk makes the store count as stalled. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,19 +15,26 @@ import type { LmdbFactoryOptions } from './lmdb-factory.ts';
 import { PoolMonitor } from './pool-monitor.ts';
 
 const poolWarning = expect.stringContaining("libuv's thread pool is full");
+const stallError = expect.stringContaining("the store's disk is stalled");
 const largeValue = Buffer.alloc(10_000, 1);
 
 let directory: string;
 let clock: ManualClock;
 let warnings: string[];
+let errors: string[];
 let fatal: string[];
 let releasePool: (() => Promise<void>) | undefined;
-const logger = { ...silentLogger, warn: (message: string) => void warnings.push(message) };
+const logger = {
+  ...silentLogger,
+  warn: (message: string) => void warnings.push(message),
+  error: (message: string) => void errors.push(message),
+};
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'quorate-pool-'));
   clock = new ManualClock();
   warnings = [];
+  errors = [];
   fatal = [];
 });
 afterEach(async () => {
@@ -53,11 +60,47 @@ async function openStore(options: Partial<LmdbFactoryOptions> = {}) {
   return { backend, schedule };
 }
 
+describe('a store on a slow disk', () => {
+  /** Starts a running operation, and returns a function that completes it. */
+  function start(monitor: PoolMonitor): () => Promise<void> {
+    const disk = new Deferred<void>();
+    const watched = monitor.watch(disk.promise, () => true);
+    return () => {
+      disk.resolve();
+      return watched;
+    };
+  }
+
+  test('is stalled only while a single operation has taken a minute', async () => {
+    const monitor = new PoolMonitor(clock, logger);
+    void monitor.watchUnlimited(new Deferred<void>().promise);
+    for (let i = 0; i < 3; i++) {
+      const complete = start(monitor);
+      await clock.run(59_000);
+      await complete();
+    }
+    expect(errors).toEqual([]);
+    const complete = start(monitor);
+    await clock.run(60_000);
+    expect([monitor.isStalled, errors]).toEqual([true, [stallError]]);
+    await complete();
+    expect(monitor.isStalled).toBe(false);
+  });
+
+  test('does not count a pause of the process', async () => {
+    const monitor = new PoolMonitor(clock, logger);
+    start(monitor);
+    clock.skip(600_000);
+    await clock.run(1_000);
+    expect([monitor.isStalled, errors]).toEqual([false, []]);
+  });
+});
+
 describe('a store whose pool is full', needs('mkfifo'), () => {
   test.each([
     ['a commit', 'put'],
     ['the page checks before a commit', 'remove'],
-  ] as const)('warns once and outlasts the deadline during %s', async (_, change) => {
+  ] as const)('warns once and is not stalled during %s', async (_, change) => {
     const { backend, schedule } = await openStore();
     fill();
     backend[change](buckets.key, 'large', Buffer.of(2));
@@ -66,6 +109,7 @@ describe('a store whose pool is full', needs('mkfifo'), () => {
 
     await clock.run(600_000);
     expect({ fatal, warnings, mark: schedule.durableMark }).toEqual({ fatal: [], warnings: [poolWarning], mark: 0 });
+    expect([backend.isStalled, errors]).toEqual([false, []]);
 
     await release();
     expect(await durable).toBe(1);
@@ -73,7 +117,7 @@ describe('a store whose pool is full', needs('mkfifo'), () => {
     expect(clock.timerCount).toBe(0);
   });
 
-  test('outlasts the deadline while a defragmentation holds back commits', async () => {
+  test('is not stalled while a defragmentation holds back commits', async () => {
     const installing = new Deferred<void>();
     const hit = (point: string): void => {
       if (point !== 'defragBeforeRename') return;
@@ -89,6 +133,7 @@ describe('a store whose pool is full', needs('mkfifo'), () => {
 
     await clock.run(600_000);
     expect({ fatal, warnings }).toEqual({ fatal: [], warnings: [poolWarning] });
+    expect([backend.isStalled, errors]).toEqual([false, []]);
 
     await release();
     expect(await Promise.all([durable, defragmented])).toEqual([1, expect.objectContaining({ rows: 2 })]);
@@ -107,16 +152,18 @@ describe('a store whose pool is full', needs('mkfifo'), () => {
     expect(warnings).toEqual([]);
   });
 
-  test('still fails if a read on its own I/O threads hangs', async () => {
+  test('is still stalled if a read on its own I/O threads hangs', async () => {
     const disk = new Deferred<void>();
     const { backend, schedule } = await openStore({ read: (...args) => disk.promise.then(() => readAsync(...args)) });
     fill();
     backend.remove(buckets.key, 'large');
-    void schedule.commitDurably();
+    const durable = schedule.commitDurably();
     await clock.run(60_000);
     await release();
-    expect(fatal).toEqual([expect.stringContaining('commit timed out')]);
+    expect([backend.isStalled, errors]).toEqual([true, [stallError]]);
     disk.resolve();
+    await durable;
+    expect([backend.isStalled, fatal]).toEqual([false, []]);
     await backend.close();
   });
 
@@ -127,7 +174,7 @@ describe('a store whose pool is full', needs('mkfifo'), () => {
     void monitor.watch(never);
     void monitor.watch(never, () => true);
     await clock.run(600_000);
-    expect({ waitedMs: monitor.waitedMs, warnings }).toEqual({ waitedMs: 0, warnings: [] });
+    expect({ isStalled: monitor.isStalled, warnings }).toEqual({ isStalled: true, warnings: [] });
   });
 
   test('can tell a queued lmdb commit from a running one', async () => {

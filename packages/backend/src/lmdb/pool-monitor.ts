@@ -1,7 +1,7 @@
 /**
  * Tells a store that waits for libuv's thread pool from one that waits for its disk. All threads of
  * a process share the pool, so an application can delay a commit for any length of time. That
- * deserves a warning, whereas a hung disk is fatal.
+ * deserves a warning, whereas a hung disk makes the store count as stalled.
  *
  * While an operation is slow, the monitor queues a probe that needs no disk. The store counts as
  * waiting for the pool if the probe is still queued at the next check, and none of the store's
@@ -16,8 +16,14 @@ import type { ReadCall } from './pages/page-reader.ts';
 const checkIntervalMs = 1_000;
 /** An uninterrupted wait of this length is reported, which is before requests can time out. */
 const warningMs = 3_000;
+/** An operation that waits this long for the disk is stalled. */
+const stallMs = 60_000;
 
-const problemName = 'thread pool';
+const stalledDisk: Problem = {
+  level: 'error',
+  message: "the store's disk is stalled: an operation is not completing",
+  facts: { advice: 'look for kernel errors and a hung volume; the member continues when the disk responds' },
+};
 const fullPool: Problem = {
   level: 'warn',
   message: "libuv's thread pool is full: the store cannot commit until the work ahead of it has finished",
@@ -30,6 +36,8 @@ const fullPool: Problem = {
 interface Operation {
   /** Returns whether the operation is known to occupy a thread of the pool. */
   readonly isRunning: () => boolean;
+  /** How much longer it may wait for the disk before it is stalled. */
+  leftMs: number;
 }
 
 export class PoolMonitor {
@@ -38,8 +46,7 @@ export class PoolMonitor {
   readonly #operations = new Set<Operation>();
   #timer: Timer | undefined;
   #isProbeQueued = false;
-  #waitedMs = 0;
-  /** The part of {@link waitedMs} that belongs to the current wait. */
+  /** The duration of the current wait for the pool. */
   #waitingMs = 0;
 
   constructor(clock: Clock, logger: Logger) {
@@ -47,20 +54,35 @@ export class PoolMonitor {
     this.#problems = new Problems({ clock, logger });
   }
 
-  /** Total time for which operations waited for the pool, in whole checks. Never decreases. */
-  get waitedMs(): number {
-    return this.#waitedMs;
+  /** Whether an operation has waited too long for the disk. */
+  get isStalled(): boolean {
+    for (const { leftMs } of this.#operations) if (leftMs <= 0) return true;
+    return false;
   }
 
   /** Monitors `work`, which uses the pool, until it settles. */
-  async watch<T>(work: Promise<T>, isRunning: () => boolean = () => false): Promise<T> {
-    const operation = { isRunning };
+  watch<T>(work: Promise<T>, isRunning: () => boolean = () => false): Promise<T> {
+    return this.#watch(work, { isRunning, leftMs: stallMs });
+  }
+
+  /** Like {@link watch}, for work that can take any time on a healthy disk, and so never counts as stalled. */
+  watchUnlimited<T>(work: Promise<T>): Promise<T> {
+    return this.#watch(work, { isRunning: () => false, leftMs: Number.POSITIVE_INFINITY });
+  }
+
+  /** Returns a monitored read call. It uses the pool, unless `ownRead` provides other threads. */
+  reads(ownRead: ReadCall | undefined): ReadCall {
+    return ownRead === undefined ? this.#groupedReads() : (...args) => this.watch(ownRead(...args), () => true);
+  }
+
+  async #watch<T>(work: Promise<T>, operation: Operation): Promise<T> {
     this.#operations.add(operation);
     this.#timer ??= this.#scheduleCheck();
     try {
       return await work;
     } finally {
       this.#operations.delete(operation);
+      if (operation.leftMs <= 0) this.#reportStall();
       if (this.#operations.size === 0) {
         this.#timer?.cancel();
         this.#timer = undefined;
@@ -73,7 +95,7 @@ export class PoolMonitor {
    * Returns a monitored read call for a caller that reads in groups, and waits for each group. A
    * single group can fill the pool, so a probe ahead of it shows when it has started.
    */
-  groupedReads(): ReadCall {
+  #groupedReads(): ReadCall {
     let pending = 0;
     let group = { hasStarted: false };
     return (descriptor, target, position) => {
@@ -92,29 +114,31 @@ export class PoolMonitor {
     return this.#clock.after(checkIntervalMs, () => this.#check());
   }
 
+  /** Counting checks instead of elapsed time leaves out any pause of the process. */
   #check(): void {
     this.#timer = this.#scheduleCheck();
-    if (!this.#isProbeQueued) {
-      this.#endWait();
-      this.#isProbeQueued = true;
-      probe(() => {
-        this.#isProbeQueued = false;
-      });
+    if (this.#isProbeQueued && ![...this.#operations].some(({ isRunning }) => isRunning())) {
+      this.#waitingMs += checkIntervalMs;
+      if (this.#waitingMs >= warningMs) this.#problems.report('thread pool', fullPool);
       return;
     }
-    if ([...this.#operations].some(({ isRunning }) => isRunning())) {
-      this.#endWait();
-      return;
-    }
-    // Counting checks instead of elapsed time leaves out any pause of the process.
-    this.#waitedMs += checkIntervalMs;
-    this.#waitingMs += checkIntervalMs;
-    if (this.#waitingMs >= warningMs) this.#problems.report(problemName, fullPool);
+    this.#endWait();
+    for (const operation of this.#operations) operation.leftMs -= checkIntervalMs;
+    this.#reportStall();
+    if (this.#isProbeQueued) return;
+    this.#isProbeQueued = true;
+    probe(() => {
+      this.#isProbeQueued = false;
+    });
+  }
+
+  #reportStall(): void {
+    this.#problems.report('disk', this.isStalled ? stalledDisk : undefined);
   }
 
   #endWait(): void {
     this.#waitingMs = 0;
-    this.#problems.report(problemName, undefined);
+    this.#problems.report('thread pool', undefined);
   }
 }
 

@@ -93,7 +93,7 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Called on every tick while one of the leader's WAL writes has been pending for more than half
+   * Called on every tick once the leader's WAL write or store has been stalled for more than half
    * an election timeout.
    */
   onDiskStall(forMs: number): void {

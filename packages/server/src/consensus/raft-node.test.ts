@@ -57,7 +57,7 @@ function started({ wal, apply = () => true, hooks, ...parts }: NodeParts): RaftN
     timeoutMs: 7_000,
     maxRequestBytes: 1_000,
     leadership: { isLeader: false, timeoutError: () => new KvError('timeout') },
-    state: { appliedIndex: 5, hasWatchers: false, apply },
+    state: { appliedIndex: 5, hasWatchers: false, isStalled: false, apply },
     retention: { firstNeeded: 0, neededFrom: () => {} },
     historyReaders: { report: 0, reported: () => {} },
     historyGuard: { admits: () => true, annotate: () => {} },

@@ -61,7 +61,7 @@ export interface RaftNodeOptions {
   /** Limits the committed entries that wait to be applied. Undefined without a memory limit. */
   readonly memory?: { readonly sizes: Pick<MemorySizes, 'backlogBytes'> } | undefined;
   readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
-  readonly state: Pick<ReplicatedStateMachine, 'apply' | 'appliedIndex' | 'hasWatchers'>;
+  readonly state: Pick<ReplicatedStateMachine, 'apply' | 'appliedIndex' | 'hasWatchers' | 'isStalled'>;
   /** Heartbeats carry the first log index that a lagging member needs. */
   readonly retention: Pick<LogRetention, 'firstNeeded' | 'neededFrom'>;
   readonly historyReaders: RevisionReports;
@@ -93,7 +93,7 @@ export interface RaftNodeHooks {
   onReadLease(message: Message): void;
   /** Called when the loop stops or halts. */
   onStop(): void;
-  /** Called on each tick while the leader's log write exceeds half an election timeout. */
+  /** Called on each tick once the leader's log write or store has been stalled for half an election timeout. */
   onDiskStall(forMs: number): void;
   /** Called after each apply step with the entries that it completed, if any. */
   onApplied(entries: readonly Entry[]): void;
@@ -121,6 +121,8 @@ export class RaftNode {
   readonly #unapplied: Message[] = [];
   #isPausing = false;
   #isBacklogged = false;
+  /** The first tick that found the store stalled, while it still is. */
+  #storeStalledAtMs: number | undefined;
   /** Received snapshots to pass to Raft on the next turn. */
   #offers: { readonly message: Message; readonly resolve: (taken: boolean) => void }[] = [];
   #nextTick: Timer | undefined;
@@ -329,6 +331,8 @@ export class RaftNode {
     const messages = newestHeartbeats(this.#inbox);
     this.#inbox = [];
     for (const message of messages) {
+      // A stalled store cannot release the log, which would grow without limit. The leader resends the entries.
+      if (this.#storeStalledAtMs !== undefined && message.type === MessageType.MSG_APP) continue;
       if (!isLocalThread(message.from) && !historyGuard.admits(message)) continue;
       this.#commitUpdates.received(message);
       if (this.#queue.takeForwarded(message) || this.changes.takeForwarded(message)) continue;
@@ -441,9 +445,10 @@ export class RaftNode {
    * until `onDiskStall` finds a better one.
    */
   #tick(): void {
-    const { rawNode, clock, hooks, wal, electionMs } = this.#options;
-    const syncing = wal.syncStartedAtMs;
-    const stalledMs = syncing === undefined ? 0 : clock.nowMs() - syncing;
+    const { rawNode, clock, hooks, state, wal, electionMs } = this.#options;
+    const nowMs = clock.nowMs();
+    this.#storeStalledAtMs = state.isStalled ? (this.#storeStalledAtMs ?? nowMs) : undefined;
+    const stalledMs = nowMs - Math.min(wal.syncStartedAtMs ?? nowMs, this.#storeStalledAtMs ?? nowMs);
     const isStalled = stalledMs > electionMs / 2;
     const isLeader = rawNode.role === Role.leader;
     if (isStalled && isLeader) hooks.onDiskStall(stalledMs);

@@ -9,6 +9,8 @@ export interface ReplicatedStateMachine {
   readonly appliedHistory: LogHistory;
   /** Whether any client is watching for applied changes. */
   readonly hasWatchers: boolean;
+  /** Whether the state's disk appears to be hung. */
+  readonly isStalled: boolean;
   /**
    * Applies committed entries in order. Returns false if it has not finished: the next turn then
    * passes the same entries again. Throws FatalError.

@@ -146,6 +146,10 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
     return this.#current?.applyLoop.appliedHistory ?? this.#closedHistory;
   }
 
+  get isStalled(): boolean {
+    return this.current?.backend.isStalled ?? false;
+  }
+
   get hasWatchers(): boolean {
     return this.watches.watcherCount > 0;
   }

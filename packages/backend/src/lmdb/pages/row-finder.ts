@@ -11,8 +11,6 @@ import { type LmdbMeta, newestMetaOf } from './meta.ts';
 import { childAt, compareKey, headerBytes, isLarge, kindOf, lastUpTo, nodeBytes, PageKind } from './page.ts';
 import { type ReadAt, readerOf } from './read-at.ts';
 
-/** Size of the page cache, which is cleared after each commit. */
-const cachedPages = 512;
 /** An upper bound on tree depth, because every branch has at least two children. */
 const depthMax = 32;
 
@@ -34,7 +32,7 @@ export class RowFinder {
   readonly #read: ReadAt;
   #meta: LmdbMeta | undefined;
   /** The page number held in each slot of the direct-mapped cache. */
-  readonly #numbers = new Float64Array(cachedPages);
+  readonly #numbers: Float64Array;
   #pages: Buffer[] = [];
   /** The page that holds the found value, or undefined if `#at` is a file offset. */
   #page: Buffer | undefined;
@@ -42,8 +40,10 @@ export class RowFinder {
   /** The page number of the leaf that was searched last, if it belongs to the current commit. */
   #leaf: number | undefined;
 
-  constructor(read: ReadAt) {
+  /** The page cache holds `cachedPages`, and is cleared after each commit. */
+  constructor(read: ReadAt, cachedPages = 512) {
     this.#read = read;
+    this.#numbers = new Float64Array(cachedPages);
   }
 
   /** Switches to the latest commit. Throws if the meta pages are invalid. */
@@ -94,7 +94,7 @@ export class RowFinder {
 
   #pageAt(number: number): Buffer {
     const { pageSize } = this.#meta!;
-    const slot = number % cachedPages;
+    const slot = number % this.#numbers.length;
     this.#pages[slot] ??= Buffer.allocUnsafeSlow(pageSize);
     const page = this.#pages[slot];
     if (this.#numbers[slot] === number) return page;

@@ -31,7 +31,7 @@ export function memberChecks(
     return { application };
   };
   return {
-    livez: { serializable_read, ...applicationCheck('livez') },
+    livez: { serializable_read, disk: () => source.checkDisk(), ...applicationCheck('livez') },
     readyz: {
       data_corruption: () => {
         if (source.alarms().includes(AlarmType.CORRUPT)) throw new Error('alarm activated: CORRUPT');

@@ -4,6 +4,7 @@ import { kvService } from '@quorate/proto';
 import { etcdVersion, type Member, type ReplicaHealth, storageVersion } from '@quorate/server';
 import type { DiskSpace } from '../disk-space.ts';
 import type { HostWatch } from '../host-watch.ts';
+import { checkDisk } from './disk-check.ts';
 
 export interface HealthSource {
   /** Returns the cluster's active alarms as AlarmType values, one per member and type. */
@@ -19,6 +20,8 @@ export interface HealthSource {
    * get.
    */
   linearizableRead(): Promise<void>;
+  /** Rejects if the member's disk is hung. */
+  checkDisk(): Promise<void>;
   versions(): ServedVersions;
   /** Returns storage usage, formatted for display. */
   space(): Readonly<Record<string, string | number | undefined>>;
@@ -46,6 +49,7 @@ export function memberHealth(member: Member, { problems, host }: MemberHealthCon
     isLearner: () => member.isLearner,
     serializableRead: () => readOne(member, true),
     linearizableRead: () => readOne(member, false),
+    checkDisk: () => checkDisk(member),
     space: () => spaceOf(member, host.disk),
     problems: () => problems.current,
     versions: () => {
@@ -66,6 +70,7 @@ export function waitingHealth(problems: Problems): HealthSource {
     isLearner: () => false,
     serializableRead: () => Promise.resolve(),
     linearizableRead: () => Promise.reject(new Error('the member is waiting for its cluster')),
+    checkDisk: () => Promise.resolve(),
     space: () => ({}),
     problems: () => problems.current,
     versions: () => ({ server: etcdVersion, cluster: 'not_decided', storage: storageVersion }),

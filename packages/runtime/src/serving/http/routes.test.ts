@@ -14,6 +14,7 @@ const healthy: HealthSource = {
   isLearner: () => false,
   serializableRead: async () => {},
   linearizableRead: async () => {},
+  checkDisk: async () => {},
   space: () => ({ pressure: 'high', inUseBytes: 85, quotaBytes: 100, run: 'kvctl compaction 7 --physical' }),
   problems: () => [{ level: 'warn', message: 'the disk fills up', facts: { free: '9 %' } }],
   versions: () => ({ server: '3.6.14', cluster: '3.6.0', storage: '3.6.0' }),
@@ -150,8 +151,15 @@ describe('/livez and /readyz', () => {
     }
   });
 
+  test('only /livez fails on a hung disk, unless that check is excluded', async () => {
+    const hung = { checkDisk: () => Promise.reject(new Error('stalled')) };
+    expect(await get('/livez', hung)).toMatchObject({ status: 503, body: expect.stringContaining('[-]disk failed') });
+    expect((await get('/livez?exclude=disk', hung)).status).toBe(200);
+    expect((await get('/readyz', hung)).status).toBe(200);
+  });
+
   test('list their checks with ?verbose', async () => {
-    expect((await get('/livez?verbose')).body).toBe('[+]serializable_read ok\nok\n');
+    expect((await get('/livez?verbose')).body).toBe('[+]serializable_read ok\n[+]disk ok\nok\n');
     expect((await get('/readyz?verbose')).body.split('\n').sort()).toEqual(
       [
         '',

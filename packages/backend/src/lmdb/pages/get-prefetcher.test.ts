@@ -1,0 +1,101 @@
+/** Checks which pages a get loads, and that a cached store stops paying for them. */
+import { readSync, statSync, utimesSync } from 'node:fs';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Key } from '@quorate/base';
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import type { Backend, PinnedRows } from '../../backend.ts';
+import { buckets } from '../../buckets.ts';
+import { quietFactory } from '../../testing/quiet-factory.ts';
+import { GetPrefetcher, prefetchedGets } from './get-prefetcher.ts';
+import type { FileRowSource } from './row-finder.ts';
+
+const keyOf = (i: number): Key => String(i).padStart(17, '0');
+const largeRow = 7;
+const valueOfRow = (i: number): Buffer => Buffer.alloc(i === largeRow ? 10_000 : 1_500, `value ${i},`);
+
+let directory: string;
+let backend: Backend;
+let file: PinnedRows;
+
+beforeAll(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'quorate-get-prefetch-'));
+  backend = await quietFactory(directory).open('db');
+  for (let i = 0; i < 2_000; i++) backend.put(buckets.key, keyOf(i), valueOfRow(i));
+  await backend.commit().done;
+  file = backend.pinRows()!;
+});
+
+afterAll(async () => {
+  file.close();
+  await backend.close();
+  await rm(directory, { recursive: true, force: true });
+});
+
+/** Returns a prefetcher, and a function that returns the bytes that it reads for a row. */
+function observed(countDiskReads = () => 0) {
+  const { descriptor } = file.source as FileRowSource;
+  const reads: Buffer[] = [];
+  const prefetcher = new GetPrefetcher((target, at, length, position) => {
+    readSync(descriptor, target, at, length, position);
+    reads.push(Buffer.from(target.subarray(at, at + length)));
+  }, countDiskReads);
+  const get = (i: number): Buffer => {
+    prefetcher.beforeGet(keyOf(i));
+    return Buffer.concat(reads.splice(0));
+  };
+  return { prefetcher, get };
+}
+
+test.each([3, largeRow, 1_999])('loads the value of row %i, and only a few pages besides', (i) => {
+  const read = observed().get(i);
+  expect(read.includes(valueOfRow(i))).toBe(true);
+  expect(read.length - valueOfRow(i).length).toBeLessThan(4 * 16_384);
+});
+
+test('stops while the process reads nothing from disk, and resumes when it does', () => {
+  let diskReads = 0;
+  const { prefetcher, get } = observed(() => diskReads);
+  for (let i = 0; i < prefetchedGets; i++) prefetcher.beforeGet(keyOf(largeRow));
+  get(largeRow);
+  const prefetchedOf = (count: number): number =>
+    Array.from({ length: count }, () => get(largeRow)).filter(({ length }) => length > 0).length;
+  expect(prefetchedOf(1_000)).toBe(0);
+  diskReads++;
+  expect(prefetchedOf(1_000)).toBeGreaterThanOrEqual(1_000 - 64);
+});
+
+test('follows commits', async () => {
+  const { prefetcher, get } = observed();
+  get(0);
+  backend.put(buckets.key, keyOf(5_000), valueOfRow(5_000));
+  await backend.commit().done;
+  prefetcher.committed();
+  expect(get(5_000).includes(valueOfRow(5_000))).toBe(true);
+});
+
+test.runIf(process.platform === 'linux')('does not update the access time, which would wait for a stalled disk', () => {
+  const path = join(directory, 'db');
+  utimesSync(path, 0, new Date());
+  observed().get(3);
+  expect(statSync(path).atimeMs).toBe(0);
+});
+
+test('ignores unreadable pages', () => {
+  const prefetcher = new GetPrefetcher(() => {
+    throw new Error('EIO');
+  });
+  expect(() => prefetcher.beforeGet(keyOf(0))).not.toThrow();
+});
+
+test('the backend announces its commits, and its gets of key rows', async () => {
+  const beforeGet = vi.spyOn(GetPrefetcher.prototype, 'beforeGet');
+  const committed = vi.spyOn(GetPrefetcher.prototype, 'committed');
+  onTestFinished(() => void vi.restoreAllMocks());
+  backend.put(buckets.meta, 'mark', Buffer.of(1));
+  await backend.commit().done;
+  backend.get(buckets.meta, 'mark');
+  expect(backend.get(buckets.key, keyOf(3))).toEqual(valueOfRow(3));
+  expect([committed.mock.calls.length, beforeGet.mock.calls]).toEqual([1, [[keyOf(3)]]]);
+});

@@ -1,0 +1,69 @@
+/**
+ * Loads the pages of a row just before lmdb looks it up, because a page fault would make the kernel
+ * read about 128 KiB around each of them. That costs a few system calls, so it is done only while
+ * the process reads from disk. See docs/internals/slow-disks.md for the invariants.
+ */
+import { resourceUsage } from 'node:process';
+import type { Key } from '@quorate/base';
+import { storedRowKey } from './page.ts';
+import type { ReadAt } from './read-at.ts';
+import { RowFinder } from './row-finder.ts';
+
+/** Number of gets between checks for disk reads. A check takes about as long as two cached gets. */
+const getsPerCheck = 64;
+/** Number of gets that are prefetched after a disk read. */
+export const prefetchedGets = 10_000;
+/** Enough for the top of the tree and the latest leaf. */
+const cachedPages = 32;
+/** Scratch buffer for values. For a larger value, the kernel's read-ahead is useful. */
+const discarded = Buffer.allocUnsafeSlow(256 * 1024);
+
+export class GetPrefetcher {
+  readonly #finder: RowFinder;
+  readonly #countDiskReads: () => number;
+  #diskReads: number;
+  #getCount = 0;
+  /** Gets are prefetched until {@link #getCount} reaches this. */
+  #untilCount = prefetchedGets;
+  #isOutdated = true;
+
+  constructor(read: ReadAt, countDiskReads: () => number = processDiskReads) {
+    this.#finder = new RowFinder(read, cachedPages);
+    this.#countDiskReads = countDiskReads;
+    this.#diskReads = countDiskReads();
+  }
+
+  /** Must be called after each commit. */
+  committed(): void {
+    this.#isOutdated = true;
+  }
+
+  /** Must be called before each get from the key bucket. Never throws. */
+  beforeGet(key: Key): void {
+    if (++this.#getCount % getsPerCheck === 0) this.#checkDiskReads();
+    if (this.#getCount <= this.#untilCount) this.#prefetch(key);
+  }
+
+  #checkDiskReads(): void {
+    const diskReads = this.#countDiskReads();
+    if (diskReads !== this.#diskReads) this.#untilCount = this.#getCount + prefetchedGets;
+    this.#diskReads = diskReads;
+  }
+
+  #prefetch(key: Key): void {
+    const finder = this.#finder;
+    try {
+      if (this.#isOutdated) finder.refresh();
+      this.#isOutdated = false;
+      if (finder.find(storedRowKey(key)) && finder.sizeBytes <= discarded.length) finder.copyTo(discarded, 0);
+    } catch {
+      // A concurrent commit can tear the meta page, so errors are left for the actual read to report.
+    }
+  }
+}
+
+/** Returns a number that grows when this process reads from disk. Some file systems count only the page faults. */
+function processDiskReads(): number {
+  const { fsRead, majorPageFault } = resourceUsage();
+  return fsRead + majorPageFault;
+}
