@@ -1,8 +1,11 @@
-/** One channel to an endpoint, with its state and everything that waits on it. See docs/internals/failover.md. */
+/** The state of a pool's endpoints, and of the connections to them. See docs/internals/failover.md. */
 import type { Channel } from '../transport/channel.ts';
-import type { Dialer } from './dialer.ts';
+import type { Endpoint } from '../transport/endpoint.ts';
 import { Flight, type FlightKind, Flights } from './flights.ts';
 import type { Probes } from './probes.ts';
+import type { WriteSession } from './write-session.ts';
+
+export type DialOutcome = 'connected' | 'refused' | 'timedOut';
 
 /**
  * A `serving` connection gets new calls, and an `avoided` one only if none is serving. A `suspect`
@@ -21,6 +24,46 @@ export interface Departure {
 /** A slow link receives nothing while it sends a larger request, which would start over on each new connection. */
 const smallRequestBytesMax = 32 * 1024;
 
+/** An endpoint of the pool: an address to dial, with a backoff. Each dial may reach another member. */
+export class Dialer {
+  readonly endpoint: Endpoint;
+  /** The connection for new calls, opened on first use. */
+  connection: Connection | undefined;
+  /** The latest dial of that connection. */
+  lastDial: DialOutcome | 'pending' | undefined;
+  /** Number of dials so far. */
+  dials = 0;
+  /** Number of consecutive failed dials. */
+  misses = 0;
+  /** Number of consecutive failures of dials and calls. */
+  failures = 0;
+  /** Monotonic time at which the backoff ends. It is in the past for a healthy endpoint. */
+  downUntilMs = 0;
+  lastError: unknown;
+  /** Issues request IDs, which every member accepts. Created by the first write. */
+  session: WriteSession | undefined;
+
+  constructor(endpoint: Endpoint) {
+    this.endpoint = endpoint;
+  }
+
+  get isConnected(): boolean {
+    return this.connection?.channel.isConnected === true;
+  }
+
+  /** True from a failed dial until the endpoint is connected. */
+  get isDown(): boolean {
+    return this.misses > 0 && !this.isConnected;
+  }
+
+  resetBackoff(): void {
+    this.misses = 0;
+    this.failures = 0;
+    this.downUntilMs = 0;
+  }
+}
+
+/** One channel to an endpoint, with its state and everything that waits on it. */
 export class Connection {
   readonly dialer: Dialer;
   readonly channel: Channel;

@@ -2,8 +2,7 @@
 import type { Backoff } from '@quorate/base';
 import type { Channel } from '../transport/channel.ts';
 import { lacksQuorum } from './call-retry.ts';
-import { Connection, type Departure } from './connection.ts';
-import type { Dialer } from './dialer.ts';
+import { Connection, type Departure, type Dialer } from './connection.ts';
 import { EndpointPool, type PoolOptions } from './endpoint-pool.ts';
 import type { Flight, FlightKind } from './flights.ts';
 

@@ -7,8 +7,7 @@ import { type Backoff, backoffDelayMs, type Clock, type Random } from '@quorate/
 import { Status } from '@quorate/proto';
 import { deadlineError, RpcError } from '../common/errors.ts';
 import type { Endpoint } from '../transport/endpoint.ts';
-import type { Connection, Departure } from './connection.ts';
-import { Dialer, type DialOutcome } from './dialer.ts';
+import { type Connection, type Departure, Dialer, type DialOutcome } from './connection.ts';
 import type { Flight, FlightKind } from './flights.ts';
 
 /**
