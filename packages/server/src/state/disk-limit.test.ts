@@ -110,8 +110,10 @@ test('a full store admits deletes, unless their tombstones would fill the disk',
 });
 
 test('compactions and the WAL shrink with the free space', async () => {
-  await limitWith({ free: 8, file: 900, inUse: 900 });
-  expect([disk.compactionRowsMax, disk.logWindowBytesMax, disk.canCompact]).toEqual([256, 2 * MiB, true]);
+  await limitWith({ free: 40, file: 900, inUse: 900 });
+  expect(disk.compactionRowsMax).toBe(256);
+  await limitWith({ free: 8 });
+  expect([disk.compactionRowsMax, disk.logWindowBytesMax, disk.canCompact]).toEqual([16, 2 * MiB, true]);
   await limitWith({ free: 0 });
   expect(disk.canCompact).toBe(false);
 });

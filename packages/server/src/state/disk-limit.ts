@@ -97,7 +97,11 @@ export class DiskLimit {
 
   /** The number of rows that a compaction may remove in one commit. */
   get compactionRowsMax(): number {
-    return Math.max(Math.floor(this.#availableBytes() / removalBytes), compactionRowsMin);
+    if (this.#last === undefined) return Number.POSITIVE_INFINITY;
+    // The file never shrinks, so it must leave the WAL its space. The newest free pages are not reusable yet.
+    const growthBytes = Math.max(this.freeBytes - this.#last.workingBytes / 2, 0);
+    const reusableBytes = (this.#availableBytes() - this.freeBytes) / 4;
+    return Math.max(Math.floor((growthBytes + reusableBytes) / removalBytes), compactionRowsMin);
   }
 
   get canCompact(): boolean {
