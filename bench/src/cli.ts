@@ -26,6 +26,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['pauses', { summary: 'put latency during compaction, defragmentation and backups' }],
   ['auto-defrag', { summary: 'duration, memory and put latency of an automatic defragmentation' }],
   ['restarts', { summary: 'write outage and recovery time when a member is killed' }],
+  ['client-failover', { summary: 'recovery time of clients whose member is isolated, frozen or killed' }],
   ['compare', { summary: 'kvd or the embedded library of this checkout, compared with another build' }],
   ['profile', { summary: 'CPU profile of the main thread, by package' }],
   ['all', { summary: 'measures every published figure, and writes the tables in the documentation' }],
