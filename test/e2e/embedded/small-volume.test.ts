@@ -60,7 +60,8 @@ test('a store without a logger warns of another program, and open says how much 
     {},
     `const db = await open(options);
     await db.text.put('key', 'value');
-    const warned = new Promise((resolve) => process.once('warning', resolve));
+    const warned = new Promise((resolve) =>
+      process.on('warning', (warning) => warning.message.includes('almost full') && resolve(warning)));
     leaveFree(4 * 2 ** 20);
     console.log((await warned).message);
     await db.close();
