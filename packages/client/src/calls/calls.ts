@@ -359,6 +359,7 @@ export class Calls implements Caller {
   /** Records a failed attempt. Returns true if the call is to be retried. */
   #failed(call: Call, failure: unknown): boolean {
     const connection = call.connection!;
+    if (kvCodeOf(failure) === 'timeout') this.#pool.timedOut(connection, call.flight);
     if (isErrorResponse(failure)) this.#pool.succeeded(connection);
     if (lacksQuorum(failure)) this.#pool.doubt(connection);
     const mayLogIn = call.attempt < attemptsMax && !isInvalidUserName(call, failure);
@@ -470,9 +471,7 @@ export class Calls implements Caller {
    */
   async #timedOut(call: Call, failure: RpcError): Promise<RpcError> {
     const { sentMs } = call;
-    const connection = call.connection!;
-    if (connection.isSilentSince(sentMs)) this.#pool.stalled(connection);
-    this.#pool.doubt(connection);
+    this.#pool.timedOut(call.connection!, call.flight);
     // Status requests need a login.
     if (call.method.path === memberStatus.path || this.#identity.credentials === undefined) return failure;
     const timeoutMs = Math.min((this.clock.nowMs() - sentMs) / 10, explainMaxMs);

@@ -70,6 +70,8 @@ export class Connection {
   readonly flights: Flights = new Flights();
   /** Identifies the socket among those of the endpoint. It changes when the channel reconnects. */
   dialId = 0;
+  /** Number of flights that had begun when a call or a stream last got a response. Probes do not count. */
+  flightsAtResponse = 0;
   readonly #probes: Probes | undefined;
   #state: ConnectionState = 'serving';
   /** Start time of the first call since the last response, or undefined if there was none. */

@@ -35,6 +35,8 @@ export class EmbeddedPool extends EndpointPool {
 
   doubt(): void {}
 
+  timedOut(): void {}
+
   stalled(): void {}
 
   override ready(only: Dialer | undefined, isFirstAttempt = false): Connection | undefined {

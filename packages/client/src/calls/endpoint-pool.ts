@@ -63,8 +63,11 @@ export abstract class EndpointPool {
   /** Registers an attempt, which the caller must end. A stream always gets a flight. */
   abstract track(connection: Connection, kind: FlightKind, departure: Departure): Flight | undefined;
 
-  /** Records a failure that says something about the member: a timeout, or a lack of quorum. */
+  /** Records that a member found no quorum. */
   abstract doubt(connection: Connection): void;
+
+  /** Records that an attempt has timed out, in the client or in the member. */
+  abstract timedOut(connection: Connection, flight: Flight | undefined): void;
 
   /** Records that a connection has failed to respond in time. */
   abstract stalled(connection: Connection): void;
@@ -140,6 +143,7 @@ export abstract class EndpointPool {
   succeeded(connection: Connection): void {
     if (connection.state !== 'retired') connection.dialer.resetBackoff();
     this.#isOutage = false;
+    connection.flightsAtResponse = connection.flights.count;
     this.responded(connection);
   }
 

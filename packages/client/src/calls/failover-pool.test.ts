@@ -1,3 +1,4 @@
+import { SeededRandom } from '@quorate/base';
 import { IdentifiedWrite, Status, services } from '@quorate/proto';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { rejection } from '../testing/fake-client.ts';
@@ -197,6 +198,38 @@ describe.each([[['x:1']], [['x:1', 'y:1']]])('behind the balancers %j', (endpoin
       for (const untilMs = clock.nowMs() + limitMs; clock.nowMs() < untilMs; await clock.run(100)) await get();
       for (let i = 0; i < 10; i++) expect((await get()).status).toBe('fulfilled');
     });
+  });
+
+  test('a client whose calls are rare and short recovers, and then stops probing', async () => {
+    const { clock, client, faults } = await behindBalancers(0);
+    faults.set('a:1', 'leaderless');
+    const outcomes = [];
+    for (let i = 0; i < 3; i++, await clock.run(30_000))
+      outcomes.push((await clock.outcome(client.kv.get('k', {}, { timeoutMs: 1_000 }))).status);
+    expect([outcomes, clock.timerCount]).toEqual([['rejected', 'fulfilled', 'fulfilled'], 0]);
+  });
+
+  test('a timeout replaces a connection whose fault the probes miss', async () => {
+    const cluster = await behindBalancers(0);
+    const { clock, client, faults } = cluster;
+    cluster.listsMembersLocally = true;
+    faults.set('a:1', 'oneWay');
+    const outcomes = [];
+    for (let i = 0; i < 6; i++)
+      outcomes.push((await clock.outcome(client.kv.get('k', {}, { timeoutMs: 3_000 }))).status);
+    expect(outcomes.lastIndexOf('rejected')).toBe(endpoints.length - 1);
+  });
+
+  test('a Lock RPC stays if a proxy sends only some probes to an isolated member', async () => {
+    const cluster = await behindBalancers(0);
+    const { clock, client, faults, balancers } = cluster;
+    faults.set('waiting', 'oneWay').set('a:1', 'leaderless');
+    const random = new SeededRandom(1);
+    const pick = (): string => (cluster.endpointsOf('Lock').length === 0 ? 'waiting' : `${'abc'[random.below(3)]}:1`);
+    for (const endpoint of endpoints) balancers.set(endpoint, pick);
+    cluster.balancesRequests = true;
+    clock.after(300_000, () => faults.clear());
+    expect((await clock.outcome(client.rpc.lock.lock({}))).status).toBe('fulfilled');
   });
 
   test('a keep-alive that the member rejects immediately moves', async () => {

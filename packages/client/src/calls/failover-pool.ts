@@ -35,6 +35,8 @@ type Health = Fault | 'serving' | 'slow' | 'connecting' | 'unknown';
 const backoff: Backoff = { initialMs: 50, maxMs: 3_000 };
 /** An interrupted Lock loses its place in the queue, so it waits out this many checks of a member that may only be slow. */
 const parkedStalledChecksMax = 3;
+/** For the same reason, this many further probes in a row must confirm that its member has no leader. */
+const parkedLeaderProbes = 8;
 /** A retired connection that has been silent for as long as two probes needs no further one. */
 const silenceMaxMs = 4_000;
 /** Most elections are over by then. */
@@ -73,6 +75,14 @@ export class FailoverPool extends EndpointPool {
     if (probes === undefined) return;
     probes.hasFailedCall = true;
     this.#schedule();
+  }
+
+  timedOut(connection: Connection, { sentMs, sequence }: Flight): void {
+    // Probes miss some faults, so they cannot vouch for a connection that serves nothing but them.
+    const isUnexplained = connection.state === 'serving' && this.#outage === undefined;
+    if (connection.isSilentSince(sentMs)) this.stalled(connection);
+    else if (isUnexplained && connection.flightsAtResponse <= sequence) this.#replace(connection);
+    this.doubt(connection);
   }
 
   /** Replaces the connection, and keeps calls off the others until they respond. */
@@ -189,8 +199,10 @@ export class FailoverPool extends EndpointPool {
       const existing = await this.#findServing(connection);
       const trial = existing ? undefined : await this.#tryNewConnection();
       const hasAlternative = existing || trial !== undefined;
-      // Check again within a second, even if only streams wait: a keep-alive's lease is running out.
-      if (!hasAlternative && connection.hasMonitoredFlights) this.doubt(connection);
+      // Check again within a second while anything waits, because a keep-alive's lease is running out.
+      // A client whose calls are rare and short must get as far as its first trial too.
+      const awaitsTrial = this.#outage?.trials === 0 && connection.channel.isConnected;
+      if (!hasAlternative && (connection.hasMonitoredFlights || awaitsTrial)) this.doubt(connection);
       // The second probe rules out that an election has ended in between.
       health = hasAlternative ? await this.#probe(connection, kind) : 'unknown';
       if (trial !== undefined) {
@@ -203,7 +215,19 @@ export class FailoverPool extends EndpointPool {
     // A new connection says nothing about its member.
     if (health !== 'connecting' && connection.state !== 'suspect')
       connection.mark(health === 'leaderless' || health === 'stalled' || health === 'slow' ? 'avoided' : 'serving');
-    if (isFault(health) && !this.isClosed) evacuate(connection, health, stalledChecks);
+    if (!isFault(health) || this.isClosed) return;
+    evacuate(connection, health, ['retriable', 'stream']);
+    const movesParked =
+      health === 'leaderless' ? await this.#staysLeaderless(connection) : stalledChecks > parkedStalledChecksMax;
+    if (movesParked && !this.isClosed) evacuate(connection, health, ['parked']);
+  }
+
+  /** Rules out that the probes of a connection with parked calls reach different members, as behind an HTTP/2 proxy. */
+  async #staysLeaderless(connection: Connection): Promise<boolean> {
+    if (!connection.flights.all.some(({ kind }) => kind === 'parked')) return false;
+    for (let i = 0; i < parkedLeaderProbes; i++)
+      if ((await this.#probe(connection, 'leader')) !== 'leaderless') return false;
+    return true;
   }
 
   /** Resolves with true as soon as the current connection of an endpoint, other than `faulty`, is found to serve. */
@@ -274,11 +298,10 @@ function isFault(health: Health): health is Fault {
 }
 
 /** Interrupts attempts as if their connection had been lost. */
-function evacuate({ flights, dialer }: Connection, fault: Fault, stalledChecks: number): void {
+function evacuate({ flights, dialer }: Connection, fault: Fault, kinds: readonly FlightKind[]): void {
   const failure = { status: Status.UNAVAILABLE, details: faults[fault], endpoint: dialer.endpoint.text, sent: true };
-  const movesParked = fault === 'leaderless' || stalledChecks > parkedStalledChecksMax;
   flights.interrupt(
-    ({ kind, isMonitored }) => isMonitored && (kind === 'parked' ? movesParked : kind !== 'final'),
+    ({ kind, isMonitored }) => isMonitored && kinds.includes(kind),
     () => new RpcError(failure),
   );
 }

@@ -43,6 +43,10 @@ export class FaultyCluster {
   /** False emulates a transport such as grpc-js, which cannot tell a slow connection from a silent one. */
   countsBytes = true;
   isTokenExpired = false;
+  /** True emulates a proxy that picks a member for each request. */
+  balancesRequests = false;
+  /** True emulates etcd 3.4, which serves a linearizable `MemberList` without its leader. */
+  listsMembersLocally = false;
 
   constructor(endpoints: readonly string[]) {
     const { clock } = this;
@@ -73,6 +77,7 @@ export class FaultyConnection implements ChannelConnection {
   readonly events: ConnectionEvents;
   isFinished = false;
   readonly #cluster: FaultyCluster;
+  readonly #pickMember: () => string;
   readonly #endpoint: string;
   readonly #calls = new Set<(status: RpcStatus, end: CallEnd) => void>();
   #messagesRead = 0;
@@ -82,7 +87,8 @@ export class FaultyConnection implements ChannelConnection {
 
   constructor(cluster: FaultyCluster, endpoint: string, events: ConnectionEvents) {
     this.#cluster = cluster;
-    this.#endpoint = cluster.balancers.get(endpoint)?.() ?? endpoint;
+    this.#pickMember = () => cluster.balancers.get(endpoint)?.() ?? endpoint;
+    this.#endpoint = this.#pickMember();
     this.events = events;
     cluster.connections.push(this);
     this.#deliver(events.onReady);
@@ -113,6 +119,7 @@ export class FaultyConnection implements ChannelConnection {
 
   open(path: string, listener: CallListener, { timeoutMs, metadata }: CallOptions = {}): RpcCall {
     const { clock, requests, faults, hasSessions } = this.#cluster;
+    const member = this.#cluster.balancesRequests ? this.#pickMember() : this.#endpoint;
     const method = path.slice(path.lastIndexOf('/') + 1);
     const end = (status: RpcStatus, how: CallEnd = 'completed'): void => {
       deadline?.cancel();
@@ -121,7 +128,7 @@ export class FaultyConnection implements ChannelConnection {
     const expire = (): void => end({ code: Status.DEADLINE_EXCEEDED, message: '' }, 'aborted');
     const deadline = timeoutMs === undefined ? undefined : clock.after(timeoutMs, expire);
     const serve = (bytes: Buffer): void => {
-      const fault = faults.get(this.#endpoint);
+      const fault = method === 'MemberList' && this.#cluster.listsMembersLocally ? undefined : faults.get(member);
       if (!this.#calls.has(end)) return;
       if (path === openSessionMethod.path && !hasSessions) end({ code: Status.UNIMPLEMENTED, message: 'unknown' });
       else if (fault === 'leaderless' && metadata?.['hasleader'] === 'true')
@@ -139,7 +146,7 @@ export class FaultyConnection implements ChannelConnection {
     const send = (bytes: Buffer): boolean => {
       this.#deliver(() => {
         if (method === 'Watch' && WatchRequest.decode(bytes).createRequest === undefined) return;
-        requests.push({ endpoint: this.#endpoint, method, bytes });
+        requests.push({ endpoint: member, method, bytes });
         serve(bytes);
       });
       return true;
