@@ -215,7 +215,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
       port: () => (directory.socket?.process.alive === true ? directory.socket : undefined),
       onReset: () => {},
     };
-    return simChannel(parseEndpoint('unix:socket'), link, socketKeepalive);
+    return simChannel(parseEndpoint('unix:socket'), link.clock, () => link, socketKeepalive);
   }
 
   #setFrozen(simProcess: SimProcess, isFrozen: boolean): void {

@@ -43,6 +43,8 @@ export interface AppNetwork {
   readonly scheduler: Scheduler;
   readonly random: Random;
   endpoints(): string[];
+  /** Returns the name of the member that a new connection from the application `client` to `host` reaches. */
+  route(host: string, client: string): string;
   portOf(member: string): ClientPort | 'starting' | undefined;
   delayMs(): number;
 }
@@ -125,11 +127,12 @@ export class SimApp {
     const id = `${this.name}#${++this.#startCount}`;
     const guard: SimProcess['guard'] = bind ? (run) => simProcess.guard(bind(run)) : simProcess.guard;
     const clock: Clock = nodeLikeClock(scheduler, { guard }, this.hostClock);
+    const dial = (host: string): Link => this.link(this.#network.route(host, this.name), simProcess, clock);
     const connect = (options?: Partial<ClientOptions>): Client =>
       new Client({
         endpoints: this.#network.endpoints(),
         clock,
-        transport: (endpoint) => simChannel(endpoint, this.link(endpoint.host, simProcess, clock), keepalive),
+        transport: (endpoint) => simChannel(endpoint, clock, () => dial(endpoint.host), keepalive),
         ...options,
       });
     let db: Client | undefined;

@@ -10,6 +10,7 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { ClientPort } from './client-port.ts';
 import { type AppNetwork, type AppOptions, SimApp } from './sim-app.ts';
+import type { SimBalancer } from './sim-balancer.ts';
 
 const appsByCluster = new WeakMap<SimCluster, SimApps>();
 
@@ -20,6 +21,8 @@ export function appsOf(cluster: SimCluster): SimApps {
 
 export class SimApps implements AppNetwork {
   readonly all: SimApp[] = [];
+  /** Balancers by hostname. If there are any, clients list them instead of the members. */
+  readonly balancers: Map<string, SimBalancer> = new Map();
   readonly scheduler: Scheduler;
   readonly random: Random;
   readonly system: System;
@@ -50,7 +53,12 @@ export class SimApps implements AppNetwork {
   }
 
   endpoints(): string[] {
-    return this.#cluster.members.map(({ name }) => `http://${name}:2379`);
+    const hosts = this.balancers.size > 0 ? [...this.balancers.keys()] : this.#cluster.members.map(({ name }) => name);
+    return hosts.map((host) => `http://${host}:2379`);
+  }
+
+  route(host: string, client: string): string {
+    return this.balancers.get(host)?.route(client) ?? host;
   }
 
   /** Like kvd, a member listens from its start, but serves only once it has joined the cluster. */

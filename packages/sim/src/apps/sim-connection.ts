@@ -58,10 +58,15 @@ const writePaths: ReadonlySet<string> = new Set(
 );
 const dropped: RpcStatus = { code: Status.UNAVAILABLE, message: 'Connection dropped' };
 
-/** Returns the production channel, with simulated connections over `link`. */
-export function simChannel(endpoint: Endpoint, link: Link, keepalive: ConnectionEvents['keepalive']): Http2Channel {
-  const connect = (events: ConnectionEvents): SimConnection => new SimConnection(link, events);
-  return new Http2Channel(endpoint, { clock: link.clock, keepalive, connect, explain: (reason) => reason });
+/** Returns the production channel, with simulated connections. `dial` returns the link of each one. */
+export function simChannel(
+  endpoint: Endpoint,
+  clock: Clock,
+  dial: () => Link,
+  keepalive: ConnectionEvents['keepalive'],
+): Http2Channel {
+  const connect = (events: ConnectionEvents): SimConnection => new SimConnection(dial(), events);
+  return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });
 }
 
 export class SimConnection implements ChannelConnection, FaultyConnection {

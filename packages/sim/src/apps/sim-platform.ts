@@ -47,7 +47,7 @@ export function simPlatform(options: SimPlatformOptions): Omit<Platform, 'openSt
     lookup: () => Promise.resolve([...host.resolve(), ...host.resolve()]),
     shareStorage: () => Promise.reject(new Error('this platform has no shared directories')),
     peerChannels: () => (peer) =>
-      simChannel(parseEndpoint(peer.url), peerLink(originOf(peer.url), options), fleetKeepalive),
+      simChannel(parseEndpoint(peer.url), clock, () => peerLink(originOf(peer.url), options), fleetKeepalive),
     adaptMember: (setup) => adaptMember(setup, host),
     onMemberStarted: (member) => registerMember(member, options),
   };

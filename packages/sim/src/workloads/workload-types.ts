@@ -35,6 +35,7 @@ import { snapshotWorkload } from './snapshots.ts';
 import { soleVoterWorkload } from './sole-voter.ts';
 import { standbyWorkload } from './standby/standby.ts';
 import { authenticationWorkload } from './topology/authentication.ts';
+import { balancerWorkload } from './topology/balancers.ts';
 import { calmWorkload } from './topology/calm.ts';
 import { memberThreadWorkload } from './topology/member-threads.ts';
 import { embeddedTopology, sharedDirectoryTopology } from './topology/static-topologies.ts';
@@ -88,4 +89,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   clientWorkload('client-pubsub', PubSub),
   soleVoterWorkload,
   clientWorkload('hot-keys', HotKeys, hotKeyTraits),
+  balancerWorkload,
 ];

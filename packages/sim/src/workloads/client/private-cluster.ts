@@ -50,6 +50,10 @@ export class PrivateCluster implements AppNetwork {
     return [`http://${this.#name}:2379`];
   }
 
+  route(host: string): string {
+    return host;
+  }
+
   portOf(): ClientPort | undefined {
     return this.#port;
   }

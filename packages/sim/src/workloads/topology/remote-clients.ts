@@ -1,4 +1,4 @@
-/** The topology in which each application has its own process and a `Client` for all members. */
+/** The topology in which each application has its own process and a `Client` for all members or their balancers. */
 import { describeMessageFaults, drawMessageFaults, jitter, type MessageFaults } from '../../apps/message-faults.ts';
 import type { SimApp } from '../../apps/sim-app.ts';
 import { appsOf } from '../../apps/sim-apps.ts';
