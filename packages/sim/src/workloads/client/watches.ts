@@ -32,6 +32,8 @@ export class Watches extends ClientWorkload {
   readonly #maps = new Map<LiveMap<string>, Actor>();
   readonly #compacted = this.sometimes('a watch fails after a compaction', 10);
   #acknowledged = 0;
+  /** The first write that started after the healing. A member that was isolated then cannot have it. */
+  #healedWriteRevision: number | undefined;
 
   start(): void {
     this.compactOften(70);
@@ -50,8 +52,9 @@ export class Watches extends ClientWorkload {
   }
 
   protected override missing(): string | undefined {
-    // While writes continue, readers must catch up with those that preceded the healing.
-    const target = this.phase === 'stopped' ? Number.POSITIVE_INFINITY : this.healedRevision;
+    // While writes continue, readers must catch up with the first one after the healing.
+    const target =
+      this.phase === 'stopped' ? Number.POSITIVE_INFINITY : (this.#healedWriteRevision ?? this.healedRevision);
     for (const watch of this.#watches) {
       if (!watch.actor.process.alive) continue;
       if (watch.revision === undefined) return `a watch of ${watch.actor.id} to be created`;
@@ -69,7 +72,9 @@ export class Watches extends ClientWorkload {
     const success = shuffled(this.random, keys)
       .slice(0, pick(this.random, [1, 1, 2, 4]))
       .map((key) => (chance(this.random, 25) ? op.delete(key) : op.put(key, this.newId(actor))));
+    const isHealed = this.phase === 'healed';
     const { header } = await actor.space.kv.txn({ success }, { timeoutMs: 1_000 });
+    if (isHealed) this.#healedWriteRevision ??= header.revision;
     this.#acknowledged = Math.max(this.#acknowledged, header.revision);
   }
 
