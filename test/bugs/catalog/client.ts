@@ -213,6 +213,14 @@ export const client: readonly Bug[] = [
     to: 'return (await space.kv.get(key, {}, call)).header;',
   },
   {
+    id: 'watch-stays-on-isolated-member',
+    violates: 'liveness',
+    fault: 'A client never redials a connected balancer, so its watches stay on an isolated member.',
+    file: 'packages/client/src/calls/failover-pool.ts',
+    from: 'await this.#tryNewConnection();',
+    to: 'undefined;',
+  },
+  {
     id: 'resigning-leader-still-leads',
     violates: 'safety',
     fault: 'Until the response to `resign` arrives, `isLeader` is true for both the old and the new leader.',
