@@ -5,11 +5,12 @@
 import type { Timer } from '@quorate/base';
 import { fuzz, fuzzing } from '@quorate/base/testing';
 import { KvError } from '@quorate/client';
+import { callerAccess } from '@quorate/client/internal';
 import { quorateDriver } from '@quorate/recipes/unstorage';
 import fc from 'fast-check';
 import { createStorage, type Driver, type Storage, type StorageValue, snapshot } from 'unstorage';
 import memoryDriver from 'unstorage/drivers/memory';
-import { expect, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { TimedCluster, useFakeDate } from './timed-cluster.ts';
 
 useFakeDate();
@@ -103,6 +104,17 @@ test.for(['its own ttl', 'an earlier write', 'an earlier read'])(
     expect(unary).toHaveBeenCalledTimes(2);
   },
 );
+
+test('an embedded handle reads a permanent item with a plain get, which its read cache can serve', async () => {
+  const db = new TimedCluster().client();
+  const isEmbedded = vi.spyOn(callerAccess, 'isEmbedded').mockReturnValue(true);
+  onTestFinished(() => isEmbedded.mockRestore());
+  const storage = createStorage({ driver: quorateDriver(db, { ttl: 10 }) });
+  await storage.setItem('a', 1, { ttl: 0 });
+  const txn = vi.spyOn(db.kv, 'txn');
+  expect(await storage.getItem('a')).toBe(1);
+  expect(txn).not.toHaveBeenCalled();
+});
 
 test('a driver with a ttl stops reading the deadlines of permanent items once that is denied', async () => {
   const db = new TimedCluster().client();

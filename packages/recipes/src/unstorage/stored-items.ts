@@ -7,7 +7,14 @@
  * | `BASE~deadline/KEY` | Unix time in milliseconds at which an item with a TTL expires; has the item's lease |
  */
 import { compare, type KeyValue, KvError, op, type ValueSpace } from '@quorate/client';
-import { checkValueTtl, endOfPrefix, valuesOnly, warnOnce, withTtlLeases } from '@quorate/client/internal';
+import {
+  callerAccess,
+  checkValueTtl,
+  endOfPrefix,
+  valuesOnly,
+  warnOnce,
+  withTtlLeases,
+} from '@quorate/client/internal';
 import { isExpired } from '../shared/deadline.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
 import { scan } from '../shared/scan.ts';
@@ -33,7 +40,8 @@ export class StoredItems {
   }
 
   async get(key: string): Promise<Buffer | undefined> {
-    if (this.#expectsDeadlines) return (await this.#read(key, false))?.value;
+    // On an embedded handle, the read cache serves a plain get, but no transaction.
+    if (this.#expectsDeadlines && !callerAccess.isEmbedded(this.#db)) return (await this.#read(key, false))?.value;
     const [item] = (await this.#db.kv.get(this.prefix + key, undefined, valuesOnly())).kvs;
     // Only an item with a lease can have a deadline.
     return (item?.lease ? await this.#read(key, false) : item)?.value;
