@@ -173,6 +173,23 @@ describe('subscribe', () => {
     expect(received).toEqual([1, 2, 3, ...Array(8).fill('large'), 'gap', 4]);
   });
 
+  test('delivers what survives a compaction on an etcd whose progress cannot advance a quiet subscription', async () => {
+    const { cluster, db, run } = setUp();
+    cluster.watches.sendsEarlyProgress = true;
+    cluster.watches.losesCompactedDeletes = true;
+    const received: unknown[] = [];
+    await run(subscribe(db, 'a', (message) => received.push(message), { onGap: () => received.push('gap') }));
+    for (const value of ['1', '2', '3']) cluster.put('other', value);
+    await cluster.clock.run(20_000);
+    cluster.compact();
+    cluster.watches.holdsEvents = true;
+    await run(publish(db, 'a', 1));
+    cluster.watches.holdsEvents = false;
+    cluster.watches.cut();
+    await cluster.clock.run(1_000);
+    expect(received).toEqual(['gap', 1]);
+  });
+
   test('stops in the middle of a write when it is closed or its signal is aborted', async () => {
     const { db, run } = setUp();
     const received: unknown[] = [];

@@ -201,3 +201,14 @@ test('a follower that does not sync keeps its watch and misses nothing if progre
 
   expect(apply.mock.calls).toMatchObject([[[{ kv: { modRevision: 2 } }]]]);
 });
+
+test('sync resolves after a server that used to respond starts to ignore progress requests', async () => {
+  const cluster = new MiniCluster();
+  const opening = cluster.client().text.follow('a/');
+  await cluster.clock.run(5_000);
+  const map = await opening;
+  onTestFinished(() => map.close());
+  cluster.watches.ignoresProgress = true;
+  cluster.put('other', '1');
+  expect(await cluster.clock.outcome(map.sync({ timeoutMs: 2_000 }))).toMatchObject({ status: 'fulfilled' });
+});

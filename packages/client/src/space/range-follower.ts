@@ -8,7 +8,7 @@ import { type Clock, sleep, type Timer } from '@quorate/base';
 import { EventEventType, KvError, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
-import { ClosedError } from '../common/errors.ts';
+import { ClosedError, CompactedError, StoreReplacedError } from '../common/errors.ts';
 import { retryDelayMs } from '../common/retry-delay.ts';
 import { type Limits, within } from '../common/time-limits.ts';
 import type { GetOptions, KeyRange } from '../kv/ranges.ts';
@@ -29,6 +29,11 @@ export interface RangeConsumer {
    * it returns a promise, later events wait for it in the watch's bounded buffer.
    */
   apply(events: readonly WatchEvent[]): void | Promise<void>;
+  /**
+   * Replaces `load` after a compaction if the watch lacked progress, and so may have missed nothing.
+   * Events then continue from the oldest revision that the store still has.
+   */
+  skipCompacted?(): void;
 }
 
 export interface RangeFollowerOptions {
@@ -70,6 +75,8 @@ export class RangeFollower {
   #unchangedRevision = 0;
   /** The value of `#revision` whose comparison with the store is running, or has found a difference. */
   #comparedRevision: number | undefined;
+  /** Whether the latest progress response left the watch behind the store. */
+  #lackedProgress = false;
   /** Header of the latest response. */
   #header: ResponseHeader | undefined;
   /** `Caller.storeReplacedAtMs` as of the last complete load. */
@@ -117,7 +124,7 @@ export class RangeFollower {
       } catch (error) {
         if (signal.aborted || error instanceof ClosedError) return;
         if (isCompacted(error)) {
-          this.#revision = undefined;
+          this.#compacted(error);
           continue;
         }
         onProblem(error);
@@ -163,9 +170,21 @@ export class RangeFollower {
     return (this.#space.kv.storeReplacement?.atMs ?? 0) > this.#storeReplacedAtMs;
   }
 
+  get #lacksProgress(): boolean {
+    return this.#watcher instanceof WatchState && this.#watcher.lacksProgress;
+  }
+
   get #range(): KeyRange {
     const { end } = this.#options;
     return end === undefined ? { prefix: true } : { end };
+  }
+
+  #compacted(error: unknown): void {
+    const isQuiet = this.#lackedProgress && error instanceof CompactedError && !(error instanceof StoreReplacedError);
+    const skips = isQuiet && this.#revision !== undefined && this.#consumer.skipCompacted !== undefined;
+    this.#revision = skips ? error.compactRevision - 1 : undefined;
+    this.#lackedProgress = false;
+    if (skips) this.#consumer.skipCompacted!();
   }
 
   /** Makes `follow` reload the consumer. */
@@ -217,6 +236,7 @@ export class RangeFollower {
           if (applied instanceof Promise) await applied;
           if (reached > this.#revision) this.#reach(reached);
         }
+        if (update.kind === 'progress') this.#lackedProgress = this.#lacksProgress;
         if (update.kind === 'progress' && this.#wait !== undefined) void this.#compare();
         stalls.resume();
       }
@@ -254,8 +274,7 @@ export class RangeFollower {
    */
   async #compare(): Promise<void> {
     const revision = this.#revision;
-    const lacksProgress = this.#watcher instanceof WatchState && this.#watcher.lacksProgress;
-    if (!lacksProgress || revision === undefined || revision === this.#comparedRevision) return;
+    if (!this.#lacksProgress || revision === undefined || revision === this.#comparedRevision) return;
     this.#comparedRevision = revision;
     const { prefix, readTimeoutMs: timeoutMs, signal } = this.#options;
     const read = (options: GetOptions) =>

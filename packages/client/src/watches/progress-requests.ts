@@ -24,8 +24,8 @@ export type Coverage = 'covered' | 'stale' | 'unordered';
 /** The first periodic request is early, because a proxy may end idle streams before the interval. */
 const firstDelayMs = 1_000;
 const intervalMs = 30_000;
-/** How long a stream's first response may take before the server counts as ignoring requests. */
-const firstResponseTimeoutMs = 1_000;
+/** How long a response may take before the server counts as ignoring requests. */
+const responseTimeoutMs = 1_000;
 
 export class ProgressRequests {
   readonly #call: BidiCall<WatchRequest, WatchResponse>;
@@ -41,7 +41,8 @@ export class ProgressRequests {
   #respondedCount = 0;
   /** Revision of the latest response. */
   #reportedRevision = 0;
-  #firstRequestAtMs = Number.POSITIVE_INFINITY;
+  /** Time of the first request since the latest response. */
+  #waitingSinceMs = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined;
 
   /**
@@ -56,11 +57,11 @@ export class ProgressRequests {
 
   /**
    * Returns true if requests cannot advance a watch beyond `revision`: on old etcd once the member
-   * has reported a later one, and through etcd's gRPC proxy, which never responds.
+   * has reported a later one, and while the server ignores them, as etcd's gRPC proxy always does.
    */
   cannotAdvance(revision: number): boolean {
     if (this.#state === 'unordered') return this.#reportedRevision > revision;
-    return this.#respondedCount === 0 && this.#clock.nowMs() - this.#firstRequestAtMs >= firstResponseTimeoutMs;
+    return this.#clock.nowMs() - this.#waitingSinceMs >= responseTimeoutMs;
   }
 
   /** Requests progress. Consecutive synchronous calls share one request. */
@@ -71,7 +72,8 @@ export class ProgressRequests {
     microtask(() => {
       this.#isJustSent = false;
     });
-    if (this.#requestCount++ === 0) this.#firstRequestAtMs = this.#clock.nowMs();
+    this.#requestCount++;
+    this.#waitingSinceMs = Math.min(this.#waitingSinceMs, this.#clock.nowMs());
     this.#call.send({ progressRequest: {} });
   }
 
@@ -89,6 +91,7 @@ export class ProgressRequests {
 
   progressReceived(revision: number): void {
     this.#reportedRevision = revision;
+    this.#waitingSinceMs = Number.POSITIVE_INFINITY;
     if (this.#state === 'probing') this.#endProbe('unordered');
     else this.#respondedCount++;
   }

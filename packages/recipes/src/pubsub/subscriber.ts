@@ -67,7 +67,11 @@ export class Subscriber implements Subscription {
     const problems = new ProblemReports<'watch'>(this.#name, options.onProblem);
     this.#follower = new RangeFollower(
       db,
-      { load: (call) => this.#skipToPresent(call), apply: (events) => this.#deliver(events) },
+      {
+        load: (call) => this.#skipToPresent(call),
+        apply: (events) => this.#deliver(events),
+        skipCompacted: () => this.#reportGap(),
+      },
       {
         prefix: Buffer.from(channelPrefix + channel),
         end: options.prefix === true ? undefined : Buffer.from(`${channelPrefix}${channel}\0`),
@@ -106,12 +110,16 @@ export class Subscriber implements Subscription {
 
   async #skipToPresent(call: CallOptions): Promise<ResponseHeader> {
     const header = await this.#follower.currentHeader(call);
-    const isGap = this.#revision !== undefined && !this.#closed.signal.aborted;
+    const isGap = this.#revision !== undefined;
     this.#revision = header.revision;
+    if (isGap) this.#reportGap();
+    return header;
+  }
+
+  #reportGap(): void {
     const warnOfGap = (): void => warn(`${this.#name} may have missed messages, after a compaction or a restore`);
     debugAssert(this.#messageRevision === undefined, 'gap reported during the delivery of a message');
-    if (isGap) callListener(this.#options.onGap ?? warnOfGap);
-    return header;
+    if (!this.#closed.signal.aborted) callListener(this.#options.onGap ?? warnOfGap);
   }
 
   async #deliver(events: readonly WatchEvent[]): Promise<void> {
