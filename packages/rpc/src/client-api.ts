@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import type { Clock, Logger } from '@quorate/base';
 import type { RpcStatus } from './error-status.ts';
+import type { ArrangeAddresses } from './host-names.ts';
 
 /** Provides the TLS options for outgoing connections. */
 export interface SecureOptions {
@@ -33,8 +34,8 @@ export interface ConnectOptions {
   readonly host: string;
   /** TCP port, or 0 for a Unix socket. */
   readonly port: number;
-  /** Rotates the addresses of a hostname by this many places, within each address family. Default: 0. */
-  readonly firstAddress?: number | undefined;
+  /** Returns the addresses of a hostname in the order in which to try them. Default: the resolver's order. */
+  readonly arrangeAddresses?: ArrangeAddresses | undefined;
   /** Local address to bind to. By default, the operating system chooses one. */
   readonly localAddress?: string | undefined;
   /** Enables TLS. The default is plaintext. */

@@ -121,21 +121,6 @@ describe('hostname resolution', () => {
   });
 });
 
-test.each([
-  [0, ['127.0.0.1', '::1', '127.0.0.2', '127.0.0.3']],
-  [1, ['127.0.0.2', '::1', '127.0.0.3', '127.0.0.1']],
-  [5, ['127.0.0.3', '::1', '127.0.0.1', '127.0.0.2']],
-])('rotates the addresses of each family by %i places', async (places, expected) => {
-  const hosts = ['127.0.0.1', '::1', '127.0.0.2', '127.0.0.3'];
-  const system: NameSources['system'] = async () =>
-    hosts.map((address) => ({ address, family: address.includes(':') ? 6 : 4 }));
-  const notFound = failure('ENOTFOUND');
-  const resolver = { resolve4: notFound, resolve6: notFound } as unknown as NameSources['resolver'];
-  const found = new HostNames({ clock, resolver, system, readFile: async () => '' }, places);
-  const all = await new Promise((resolve) => found.lookup('kvd', { all: true }, (_, addresses) => resolve(addresses)));
-  expect(all).toMatchObject(expected.map((address) => ({ address })));
-});
-
 test('resolves SRV records through a search domain', async () => {
   const records = [{ name: 'kvm1.example', port: 2379, priority: 0, weight: 0 }];
   const { found } = names(

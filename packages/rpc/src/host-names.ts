@@ -30,6 +30,8 @@ export interface NameSources {
   readonly clock: Pick<Clock, 'nowMs'>;
 }
 
+export type ArrangeAddresses = (found: readonly HostAddress[]) => readonly HostAddress[];
+
 /** Timeout of the first DNS query, which is retried once. */
 const queryTimeoutMs = 2_500;
 /** Time that a connection waits for its whole lookup, which can span several name servers and search domains. */
@@ -53,11 +55,11 @@ const noResponseCodes: readonly unknown[] = ['ETIMEOUT', 'ECANCELLED'];
 /** A resolver whose pending lookups can be canceled together. */
 export class HostNames {
   readonly #sources: NameSources;
-  readonly #firstAddress: number;
+  readonly #arrange: ArrangeAddresses;
 
-  /** {@link lookup} rotates the addresses by `firstAddress` places. */
-  constructor(sources: Partial<NameSources> = {}, firstAddress = 0) {
-    this.#firstAddress = firstAddress;
+  /** `arrange` orders the results of {@link lookup}. */
+  constructor(sources: Partial<NameSources> = {}, arrange: ArrangeAddresses = (found) => found) {
+    this.#arrange = arrange;
     this.#sources = {
       resolver: sources.resolver ?? new Resolver({ timeout: queryTimeoutMs, tries: 2 }),
       // The files are small, and a reconnect must not wait for libuv's pool, which may be full.
@@ -71,7 +73,7 @@ export class HostNames {
   readonly lookup: LookupFunction = (name, { all, family }, callback) => {
     this.addresses(name).then(
       (addresses) => {
-        const found = rotated(addresses, this.#firstAddress);
+        const found = this.#arrange(addresses);
         const fit = found.filter(
           (one) => family === undefined || family === 0 || `${family}`.endsWith(`${one.family}`),
         );
@@ -171,14 +173,6 @@ export class HostNames {
   #textOf(path: string): Promise<string> {
     return this.#sources.readFile(path).catch(() => '');
   }
-}
-
-/** Rotates the addresses within each family, because the less preferred family may have no route. */
-function rotated(addresses: readonly HostAddress[], places: number): HostAddress[] {
-  return addresses.map((address) => {
-    const family = addresses.filter((other) => other.family === address.family);
-    return family[(family.indexOf(address) + places) % family.length]!;
-  });
 }
 
 function systemAddresses(name: string): Promise<readonly HostAddress[]> {

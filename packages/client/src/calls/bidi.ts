@@ -5,7 +5,7 @@
  */
 import { type MethodInfo, Status, type WatchResponse, watchService } from '@quorate/proto';
 import { withStack } from '../common/caller-stack.ts';
-import { isTimeout, publicError, RpcError } from '../common/errors.ts';
+import { isTimeout, kvCodeOf, publicError, RpcError } from '../common/errors.ts';
 import type { BidiStream } from '../transport/channel.ts';
 import { lacksQuorum } from './call-retry.ts';
 import type { BidiCall } from './caller.ts';
@@ -56,8 +56,10 @@ async function* responsesOf<Request, Response>(
   method: Bidi<Request, Response>,
   { pool, identity, connection, credentials, stream, flight }: OpenedStream,
 ): AsyncGenerator<Response, void, undefined> {
+  let isEstablished = false;
   try {
     for await (const bytes of stream.responses) {
+      isEstablished = true;
       pool.succeeded(connection);
       const response = method.response.decode(bytes);
       // On a watch stream, a member checks the token only for create requests.
@@ -71,7 +73,8 @@ async function* responsesOf<Request, Response>(
     }
   } catch (failure) {
     if (identity.isStale(credentials, failure)) throw tokenExpired(connection.dialer.endpoint.text);
-    if (lacksQuorum(failure)) pool.doubt(connection);
+    // A member ends an established stream only after several election timeouts without a leader.
+    if (lacksQuorum(failure)) pool.doubt(connection, isEstablished && kvCodeOf(failure) === 'noLeader');
     if (isConnectionLost(failure)) pool.failed(connection, failure);
     throw withStack(publicError(failure));
   } finally {

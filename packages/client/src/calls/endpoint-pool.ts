@@ -63,8 +63,8 @@ export abstract class EndpointPool {
   /** Registers an attempt, which the caller must end. A stream always gets a flight. */
   abstract track(connection: Connection, kind: FlightKind, departure: Departure): Flight | undefined;
 
-  /** Records that a member found no quorum. */
-  abstract doubt(connection: Connection): void;
+  /** Records that a member found no quorum. `hasWaited` is true if the member has already allowed for an election. */
+  abstract doubt(connection: Connection, hasWaited?: boolean): void;
 
   /** Records that an attempt has timed out, in the client or in the member. */
   abstract timedOut(connection: Connection, flight: Flight | undefined): void;

@@ -1,5 +1,5 @@
 import { SeededRandom } from '@quorate/base';
-import { IdentifiedWrite, Status, services } from '@quorate/proto';
+import { IdentifiedWrite, kvErrors, Status, services } from '@quorate/proto';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { rejection } from '../testing/fake-client.ts';
 import { FaultyCluster, FaultyConnection } from '../testing/faulty-cluster.ts';
@@ -230,6 +230,17 @@ describe.each([[['x:1']], [['x:1', 'y:1']]])('behind the balancers %j', (endpoin
     cluster.balancesRequests = true;
     clock.after(300_000, () => faults.clear());
     expect((await clock.outcome(client.rpc.lock.lock({}))).status).toBe('fulfilled');
+  });
+
+  test('a keep-alive that the member ends for lack of a leader does not wait for another election', async () => {
+    const cluster = await behindBalancers(0);
+    const { clock, client, faults, connections } = cluster;
+    client.lease.keepAlive(1n);
+    await clock.run(2_000);
+    faults.set('a:1', 'leaderless');
+    connections[0]!.endCalls({ code: Status.UNAVAILABLE, message: kvErrors.noLeader.message });
+    await clock.run(1_100);
+    expect(cluster.endpointsOf('LeaseKeepAlive').at(-1)).toBe('b:1');
   });
 
   test('a keep-alive that the member rejects immediately moves', async () => {

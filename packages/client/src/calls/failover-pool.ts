@@ -71,8 +71,12 @@ export class FailoverPool extends EndpointPool {
     return flight;
   }
 
-  doubt({ probes }: Connection): void {
+  doubt({ probes }: Connection, hasWaited = false): void {
     if (probes === undefined) return;
+    if (hasWaited) {
+      const beganMs = this.clock.nowMs() - firstTrialAfterMs;
+      this.#outage = { beganMs, lastTrialMs: beganMs, trials: 0 };
+    }
     probes.hasFailedCall = true;
     this.#schedule();
   }

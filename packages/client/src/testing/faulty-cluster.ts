@@ -162,6 +162,11 @@ export class FaultyConnection implements ChannelConnection {
     return call;
   }
 
+  /** Has the member end all open calls. */
+  endCalls(status: RpcStatus): void {
+    for (const end of [...this.#calls]) end(status, 'completed');
+  }
+
   finish(): void {
     this.isFinished = true;
   }

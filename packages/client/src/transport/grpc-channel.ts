@@ -14,7 +14,7 @@ import type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { GrpcConnections } from './grpc-connections.ts';
-import { lazyTransport } from './lazy-channel.ts';
+import { LazyChannel } from './lazy-channel.ts';
 import { type ProxyAddress, proxyOf } from './proxy.ts';
 import { ReadAhead } from './read-ahead.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
@@ -22,16 +22,16 @@ import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from '
 /** Returns a transport based on @grpc/grpc-js, for the client's `transport` option. */
 export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
   const settings = settingsOf(options);
-  return lazyTransport((endpoint, ordinal) => grpcChannel(endpoint, settings, ordinal));
+  return (endpoint) => new LazyChannel(() => grpcChannel(endpoint, settings));
 }
 
 /**
  * Loads grpc-js and creates a channel. Rejects with TypeError for an invalid proxy, and with Error
- * for invalid certificates. An `ordinal` above 0 shuffles the addresses of a name.
+ * for invalid certificates.
  */
-export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings, ordinal = 0): Promise<Channel> {
+export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings): Promise<Channel> {
   const grpc = await import('@grpc/grpc-js');
-  return new GrpcChannel(grpc, endpoint, settings, await credentialsFor(grpc, endpoint, settings), ordinal > 0);
+  return new GrpcChannel(grpc, endpoint, settings, await credentialsFor(grpc, endpoint, settings));
 }
 
 class GrpcChannel implements Channel {
@@ -51,7 +51,6 @@ class GrpcChannel implements Channel {
     endpoint: Endpoint,
     settings: TransportSettings,
     currentCredentials: () => GrpcJs.ChannelCredentials,
-    shufflesAddresses: boolean,
   ) {
     this.#grpc = grpc;
     this.#endpoint = endpoint;
@@ -60,9 +59,10 @@ class GrpcChannel implements Channel {
     this.#isSecure = isSecure(endpoint, settings);
     const options = {
       ...channelOptions(endpoint, settings),
-      ...(shufflesAddresses ? shuffledAddresses : {}),
+      ...(dialedEndpoints.has(endpoint) ? shuffledAddresses : {}),
       ...(proxy === undefined ? {} : throughProxy(proxy, endpoint)),
     };
+    dialedEndpoints.add(endpoint);
     this.#open = (credentials) =>
       new GrpcConnections(() => new grpc.Client(grpcTarget(proxy ?? endpoint), credentials, options));
     this.#currentCredentials = currentCredentials;
@@ -251,6 +251,8 @@ function callOptions({ timeoutMs }: Attempt): GrpcCallOptions {
  */
 const placeholderServerName = 'ip-address.invalid';
 
+/** A further channel to one of these replaces a faulty one, so it should not start at the same address. */
+const dialedEndpoints = new WeakSet<Endpoint>();
 const shuffledAddresses: ChannelOptions = {
   'grpc.service_config': JSON.stringify({ loadBalancingConfig: [{ pick_first: { shuffleAddressList: true } }] }),
 };

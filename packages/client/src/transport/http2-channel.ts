@@ -23,8 +23,8 @@ export type ChannelConnection = Pick<
 export interface Http2ChannelOptions {
   readonly clock: Clock;
   readonly keepalive: ConnectOptions['keepalive'];
-  /** Opens a connection, over a socket or over the simulator's network, after this many failed attempts. */
-  readonly connect: (events: ConnectionEvents, failedAttempts: number) => ChannelConnection;
+  /** Opens a connection, over a socket or over the simulator's network. `wasReady` is true if the channel's previous attempt succeeded. */
+  readonly connect: (events: ConnectionEvents, wasReady: boolean) => ChannelConnection;
   /** Builds the error message for a failed connection attempt. */
   readonly explain: (reason: string, error: Error | undefined) => string;
 }
@@ -42,7 +42,7 @@ export class Http2Channel implements Channel {
   /** Reason why there is no connection. */
   #connectError = 'the channel is closed';
   #refusedAtMs = Number.NEGATIVE_INFINITY;
-  #failedAttempts = 0;
+  #wasReady = false;
   /** Doubles whenever the server reports too many pings. */
   #pingIntervalMs: number;
   /** Callbacks to run when a connection attempt ends. */
@@ -145,7 +145,7 @@ export class Http2Channel implements Channel {
       },
       onClosed: (reason, error) => this.#lost(connection, reason, error),
     };
-    const connection = connect(events, this.#failedAttempts);
+    const connection = connect(events, this.#wasReady);
     this.#connection = connection;
   }
 
@@ -155,6 +155,7 @@ export class Http2Channel implements Channel {
   #lost(connection: ChannelConnection, reason: string, error: Error | undefined): void {
     if (this.#connection !== connection) return;
     this.#connection = undefined;
+    this.#wasReady = this.#isReady;
     if (this.#isReady) {
       this.#isReady = false;
       return;
@@ -162,7 +163,6 @@ export class Http2Channel implements Channel {
     if (this.#isClosed) return;
     this.#connectError = this.#parts.explain(reason, error);
     this.#refusedAtMs = this.#parts.clock.nowMs();
-    this.#failedAttempts++;
     this.#wake();
   }
 

@@ -3,6 +3,7 @@ import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
 import { connectH2, h2ClientContexts, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
 import { systemClock } from '../common/system.ts';
+import { arrangeAddresses } from './address-order.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
@@ -11,8 +12,8 @@ import { isSecure, type TlsOptions, type TransportSettings } from './transport-o
 /** A connection attempt is abandoned after this long. Calls time out earlier. */
 const connectTimeoutMs = 20_000;
 
-/** Creates a channel, which tries the addresses of a name from `firstAddress` on. Throws if the certificates are invalid. */
-export function http2Channel(endpoint: Endpoint, settings: TransportSettings, firstAddress = 0): Http2Channel {
+/** Creates a channel. Throws if the certificates are invalid. */
+export function http2Channel(endpoint: Endpoint, settings: TransportSettings): Http2Channel {
   const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
   const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
   const options = {
@@ -30,8 +31,11 @@ export function http2Channel(endpoint: Endpoint, settings: TransportSettings, fi
   return new Http2Channel(endpoint, {
     clock: systemClock,
     keepalive: { intervalMs: keepaliveTimeMs, timeoutMs: keepaliveTimeoutMs },
-    connect: (events, failedAttempts) =>
-      connectH2({ ...options, ...events, firstAddress: firstAddress + failedAttempts }, limits),
+    connect: (events, wasReady) =>
+      connectH2(
+        { ...options, ...events, arrangeAddresses: (found) => arrangeAddresses(endpoint, found, wasReady) },
+        limits,
+      ),
     explain: (reason, error) => explain(endpoint, tls !== undefined, reason, error),
   });
 }

@@ -2,21 +2,7 @@
  * A channel that loads its transport on first use, so that a process that never connects does not
  * pay for it.
  */
-import type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
-import type { Endpoint } from './endpoint.ts';
-
-/**
- * Returns a transport of lazy channels. `load` learns how many channels the client has opened to the
- * endpoint before, so that each can start at another address of its name.
- */
-export function lazyTransport(load: (endpoint: Endpoint, ordinal: number) => Promise<Channel>): OpenChannel {
-  const counts = new WeakMap<Endpoint, number>();
-  return (endpoint) => {
-    const ordinal = counts.get(endpoint) ?? 0;
-    counts.set(endpoint, ordinal + 1);
-    return new LazyChannel(() => load(endpoint, ordinal));
-  };
-}
+import type { Attempt, BidiStream, Channel } from './channel.ts';
 
 export class LazyChannel implements Channel {
   readonly carriesAnyPath = true;

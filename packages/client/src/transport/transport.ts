@@ -7,18 +7,19 @@ import { systemEnvironment } from '../common/system.ts';
 import type { Channel, OpenChannel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
 import { grpcChannel } from './grpc-channel.ts';
-import { lazyTransport } from './lazy-channel.ts';
+import { LazyChannel } from './lazy-channel.ts';
 import { proxyOf } from './proxy.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
 
 /** Returns the default transport. Throws TypeError for invalid certificates. */
 export function defaultTransport(options: GrpcOptions): OpenChannel {
   const settings = settingsOf(options);
-  return lazyTransport(async (endpoint, ordinal) => {
-    if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings, ordinal);
-    const { http2Channel } = await import('./http2-transport.ts');
-    return http2Channel(endpoint, settings, ordinal);
-  });
+  return (endpoint) =>
+    new LazyChannel(async () => {
+      if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings);
+      const { http2Channel } = await import('./http2-transport.ts');
+      return http2Channel(endpoint, settings);
+    });
 }
 
 /**

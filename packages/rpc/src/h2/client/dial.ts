@@ -13,7 +13,7 @@ const attemptShare = 0.25;
 
 /** Opens the socket. Writes are buffered until the TLS handshake completes. */
 export function dial(
-  options: Pick<ConnectOptions, 'host' | 'port' | 'firstAddress' | 'localAddress' | 'tls' | 'connectTimeoutMs'>,
+  options: Pick<ConnectOptions, 'host' | 'port' | 'arrangeAddresses' | 'localAddress' | 'tls' | 'connectTimeoutMs'>,
 ): Socket {
   const { host, port, localAddress, tls } = options;
   // A certificate cannot match a socket path, so verify against localhost.
@@ -21,7 +21,7 @@ export function dial(
   const open = (address: TcpNetConnectOpts | IpcNetConnectOpts): Socket =>
     secure === undefined ? connect(address) : connectTls({ ...secure, ...address });
   if (port === 0) return open({ path: host }).setNoDelay(true);
-  const names = new HostNames({}, options.firstAddress);
+  const names = new HostNames({}, options.arrangeAddresses);
   const autoSelectFamilyAttemptTimeout = options.connectTimeoutMs * attemptShare;
   const families = { autoSelectFamily: true, autoSelectFamilyAttemptTimeout };
   const from = localAddress === undefined ? families : { localAddress };

@@ -1,0 +1,37 @@
+/** Orders the addresses of a name, so that successive dials of an endpoint try all of them. */
+import type { Endpoint } from './endpoint.ts';
+
+interface Address {
+  readonly address: string;
+  readonly family: number;
+}
+
+/** The order of each endpoint's latest dial. */
+const lastOrders = new WeakMap<Endpoint, readonly Address[]>();
+
+/**
+ * Keeps the resolver's order for the first dial, and if `isReconnect` says that a working connection
+ * was lost. Any other dial starts at the address after the previous one's, in sorted order, because a
+ * DNS server's own rotation could otherwise cancel this one.
+ */
+export function arrangeAddresses(
+  endpoint: Endpoint,
+  found: readonly Address[],
+  isReconnect: boolean,
+): readonly Address[] {
+  const previous = lastOrders.get(endpoint);
+  const order = previous === undefined || isReconnect ? found : rotated(found, previous);
+  lastOrders.set(endpoint, order);
+  return order;
+}
+
+/** Each family keeps its positions, because the less preferred one may have no route. */
+function rotated(found: readonly Address[], previous: readonly Address[]): Address[] {
+  return found.map((one) => {
+    const family = found.filter((other) => other.family === one.family);
+    const sorted = family.map(({ address }) => address).sort();
+    const last = previous.find((other) => other.family === one.family)?.address ?? '';
+    const start = sorted.filter((address) => address <= last).length;
+    return { address: sorted[(start + family.indexOf(one)) % sorted.length]!, family: one.family };
+  });
+}
