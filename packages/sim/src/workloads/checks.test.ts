@@ -105,9 +105,11 @@ const saboteurs = {
     const [key, rangeEnd] = ['app/lock-services/queue/', 'app/lock-services/queue0'].map((text) => Buffer.from(text));
     void requests.send(member!, kv.deleteRange, { key: key!, rangeEnd: rangeEnd! });
   }),
-  'a stray lock key': often(({ members: [member], requests }) =>
-    requests.send(member!, kv.put, { key: Buffer.from('app/lock-services/queue/stray') }),
-  ),
+  // It appears after the callers have stopped, because they would otherwise wait behind it forever.
+  'a stray lock key': ({ members, requests, scheduler }) =>
+    void scheduler.after(9_000, () =>
+      requests.send(members[0]!, kv.put, { key: Buffer.from('app/lock-services/queue/stray') }),
+    ),
   'ignored revocations': breakCalls([services.lease.methods.leaseRevoke.path], () => Promise.resolve({ header: {} })),
 } satisfies Record<string, Saboteur>;
 
