@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import type { Backend, PinnedRows } from '../../backend.ts';
 import { buckets } from '../../buckets.ts';
 import { quietFactory } from '../../testing/quiet-factory.ts';
-import { GetPrefetcher, prefetchedGets } from './get-prefetcher.ts';
+import { burstGetsMax, GetPrefetcher, prefetchedGets } from './get-prefetcher.ts';
 import type { FileRowSource } from './row-finder.ts';
 
 const keyOf = (i: number): Key => String(i).padStart(17, '0');
@@ -54,16 +54,27 @@ test.each([3, largeRow, 1_999])('loads the value of row %i, and only a few pages
   expect(read.length - valueOfRow(i).length).toBeLessThan(4 * 16_384);
 });
 
-test('stops while the process reads nothing from disk, and resumes when it does', () => {
+test('stops while the process reads nothing from disk, and resumes when it does', async () => {
   let diskReads = 0;
   const { prefetcher, get } = observed(() => diskReads);
   for (let i = 0; i < prefetchedGets; i++) prefetcher.beforeGet(keyOf(largeRow));
   get(largeRow);
-  const prefetchedOf = (count: number): number =>
-    Array.from({ length: count }, () => get(largeRow)).filter(({ length }) => length > 0).length;
-  expect(prefetchedOf(1_000)).toBe(0);
+  const prefetchedOf = async (count: number): Promise<number> => {
+    let prefetched = 0;
+    for (let i = 0; i < count; i++, await undefined) if (get(largeRow).length > 0) prefetched++;
+    return prefetched;
+  };
+  expect(await prefetchedOf(1_000)).toBe(0);
   diskReads++;
-  expect(prefetchedOf(1_000)).toBeGreaterThanOrEqual(1_000 - 64);
+  expect(await prefetchedOf(1_000)).toBeGreaterThanOrEqual(1_000 - 64);
+});
+
+test('leaves the later rows of a long range to the read-ahead', async () => {
+  const { get } = observed();
+  const prefetched = Array.from({ length: 100 }, () => get(largeRow)).filter(({ length }) => length > 0);
+  expect(prefetched).toHaveLength(burstGetsMax);
+  await undefined;
+  expect(get(largeRow).length).toBeGreaterThan(0);
 });
 
 test('follows commits', async () => {

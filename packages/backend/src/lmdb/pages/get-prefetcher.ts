@@ -4,7 +4,7 @@
  * the process reads from disk. See docs/internals/slow-disks.md for the invariants.
  */
 import { resourceUsage } from 'node:process';
-import type { Key } from '@quorate/base';
+import { type Key, microtask } from '@quorate/base';
 import { storedRowKey } from './page.ts';
 import type { ReadAt } from './read-at.ts';
 import { RowFinder } from './row-finder.ts';
@@ -13,6 +13,8 @@ import { RowFinder } from './row-finder.ts';
 const getsPerCheck = 64;
 /** Number of gets that are prefetched after a disk read. */
 export const prefetchedGets = 10_000;
+/** Further gets in one synchronous run belong to a long range, whose later rows gain from the kernel's read-ahead. */
+export const burstGetsMax = 16;
 /** Enough for the top of the tree and the latest leaf. */
 const cachedPages = 32;
 /** Scratch buffer for values. For a larger value, the kernel's read-ahead is useful. */
@@ -25,6 +27,7 @@ export class GetPrefetcher {
   #getCount = 0;
   /** Gets are prefetched until {@link #getCount} reaches this. */
   #untilCount = prefetchedGets;
+  #burstGets = 0;
   #isOutdated = true;
 
   constructor(read: ReadAt, countDiskReads: () => number = processDiskReads) {
@@ -41,8 +44,14 @@ export class GetPrefetcher {
   /** Must be called before each get from the key bucket. Never throws. */
   beforeGet(key: Key): void {
     if (++this.#getCount % getsPerCheck === 0) this.#checkDiskReads();
-    if (this.#getCount <= this.#untilCount) this.#prefetch(key);
+    if (this.#getCount > this.#untilCount) return;
+    if (this.#burstGets++ === 0) microtask(this.#endBurst);
+    if (this.#burstGets <= burstGetsMax) this.#prefetch(key);
   }
+
+  readonly #endBurst = (): void => {
+    this.#burstGets = 0;
+  };
 
   #checkDiskReads(): void {
     const diskReads = this.#countDiskReads();
