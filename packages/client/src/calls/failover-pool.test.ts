@@ -243,6 +243,14 @@ describe.each([[['x:1']], [['x:1', 'y:1']]])('behind the balancers %j', (endpoin
     expect(cluster.endpointsOf('LeaseKeepAlive').at(-1)).toBe('b:1');
   });
 
+  test('a read moves even if each handshake takes longer than the dial timeout', async () => {
+    const cluster = await behindBalancers(0);
+    cluster.handshakeMs = 3_000;
+    cluster.faults.set('a:1', 'leaderless');
+    const outcome = await cluster.clock.outcome(cluster.client.kv.get('k', {}, { timeoutMs: 10_000 }));
+    expect(outcome.status).toBe('fulfilled');
+  });
+
   test('a keep-alive that the member rejects immediately moves', async () => {
     const { clock, client, faults } = await behindBalancers(0);
     faults.set('a:1', 'leaderless');

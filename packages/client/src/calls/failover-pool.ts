@@ -153,11 +153,11 @@ export class FailoverPool extends EndpointPool {
   }
 
   /** Resolves with a further connection to the endpoint, which the caller must pass to {@link #decide}. Never rejects. */
-  async #dialTrial(dialer: Dialer): Promise<Connection | undefined> {
+  async #dialTrial(dialer: Dialer, timeoutMinMs = 0): Promise<Connection | undefined> {
     let trial: Connection | undefined;
     try {
       trial = this.#open(dialer);
-      await trial.connect(this.#options.dialTimeoutMs, undefined);
+      await trial.connect(Math.max(this.#options.dialTimeoutMs, timeoutMinMs), undefined);
       if (trial.channel.isConnected) return trial;
     } catch (error) {
       this.#options.onFailure?.(dialer.endpoint, error);
@@ -259,7 +259,9 @@ export class FailoverPool extends EndpointPool {
     const dialers = this.dialers.filter(({ isConnected, connection }) => isConnected && connection!.probes);
     if (nowMs - outage.lastTrialMs < intervalMs || dialers.length === 0 || this.isClosed) return undefined;
     outage.lastTrialMs = nowMs;
-    const trial = await this.#dialTrial(dialers[outage.trials++ % dialers.length]!);
+    // A handshake on a slow link can take longer than the dial timeout.
+    const timeoutMinMs = Math.min(nowMs - outage.beganMs, trialIntervalMaxMs);
+    const trial = await this.#dialTrial(dialers[outage.trials++ % dialers.length]!, timeoutMinMs);
     if (trial === undefined || (await this.#serves(trial))) return trial;
     this.#decide(trial, false);
     return undefined;

@@ -43,6 +43,8 @@ export class FaultyCluster {
   /** False emulates a transport such as grpc-js, which cannot tell a slow connection from a silent one. */
   countsBytes = true;
   isTokenExpired = false;
+  /** Additional duration of each handshake. */
+  handshakeMs = 0;
   /** True emulates a proxy that picks a member for each request. */
   balancesRequests = false;
   /** True emulates etcd 3.4, which serves a linearizable `MemberList` without its leader. */
@@ -91,7 +93,8 @@ export class FaultyConnection implements ChannelConnection {
     this.#endpoint = this.#pickMember();
     this.events = events;
     cluster.connections.push(this);
-    this.#deliver(events.onReady);
+    if (cluster.handshakeMs === 0) this.#deliver(events.onReady);
+    else cluster.clock.after(cluster.handshakeMs, () => this.#deliver(events.onReady));
   }
 
   get bytesRead(): number | undefined {
