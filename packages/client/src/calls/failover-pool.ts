@@ -201,7 +201,7 @@ export class FailoverPool extends EndpointPool {
     // An endpoint that is down gets no new calls, so only those in flight need an alternative.
     if (isFault(health) && (health !== 'unreachable' || connection.hasMonitoredFlights)) {
       const existing = await this.#findServing(connection);
-      const trial = existing ? undefined : await this.#tryNewConnection();
+      const trial = existing ? undefined : await this.#tryNewConnection(beganMs);
       const hasAlternative = existing || trial !== undefined;
       // Check again within a second while anything waits, because a keep-alive's lease is running out.
       // A client whose calls are rare and short must get as far as its first trial too.
@@ -247,11 +247,11 @@ export class FailoverPool extends EndpointPool {
   }
 
   /** Resolves with a trial connection that serves, unless it is too early for another dial. */
-  async #tryNewConnection(): Promise<Connection | undefined> {
+  async #tryNewConnection(failingSinceMs: number): Promise<Connection | undefined> {
     const nowMs = this.clock.nowMs();
     // An idle client does not see its outage end.
     if (this.#outage === undefined || nowMs - this.#outage.lastTrialMs > 2 * trialIntervalMaxMs)
-      this.#outage = { beganMs: nowMs, lastTrialMs: nowMs, trials: 0 };
+      this.#outage = { beganMs: failingSinceMs, lastTrialMs: failingSinceMs, trials: 0 };
     const outage = this.#outage;
     const intervalMs =
       outage.trials === 0 ? firstTrialAfterMs : Math.min((nowMs - outage.beganMs) / 4, trialIntervalMaxMs);
