@@ -385,7 +385,8 @@ describe('stalled connections', () => {
     cluster.countsBytes = countsBytes;
     for (const connection of connections) connection.stall();
     await clock.settle(client.kv.get('k', {}, { timeoutMs }));
-    expect(connections.map(({ isFinished }) => isFinished)).toEqual([true, true, true, false, false, false]);
+    const open = connections.filter(({ isFinished }) => !isFinished);
+    expect(open).toEqual(connections.slice(-3));
   });
 
   test('without a count of bytes, a slow call finishes, and the connections that respond are kept', async () => {
