@@ -40,7 +40,7 @@ export interface FileCalls {
   truncate(fd: number, sizeBytes: number): Promise<void>;
   fstat(fd: number): Promise<{ readonly size: number }>;
   lstat(path: string): Promise<object>;
-  statfs(path: string): Promise<Pick<StatsFs, 'bavail' | 'blocks' | 'bsize'>>;
+  statfs(path: string): Promise<Pick<StatsFs, 'bavail' | 'bfree' | 'blocks' | 'bsize' | 'type'>>;
   readdir(path: string): Promise<string[]>;
   /** Creates a directory and its parents. Resolves with the first one that it created, if any. */
   mkdir(path: string, mode: number): Promise<string | undefined>;

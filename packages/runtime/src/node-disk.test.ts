@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type DiskFile, FatalError } from '@quorate/base';
 import fc from 'fast-check';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { type FileCalls, nodeFileCalls } from './file-calls.ts';
 import { NodeDisk } from './node-disk.ts';
 
@@ -345,4 +345,15 @@ test('hashes the requested prefix, or the entire file if it is shorter', async (
     const expected = createHash('sha256').update(bytes.subarray(0, length)).digest();
     expect(await file.sha256!(length)).toEqual(expected);
   }
+});
+
+test.skipIf(process.geteuid === undefined).each([
+  ['root on ext4', 0, 0xef53, 6_000],
+  ['another user on ext4', 1_000, 0xef53, 10],
+  ['root on NFS', 0, 0x6969, 10],
+])('counts the blocks that %s can use as free', async (_name, uid, type, freeBlocks) => {
+  const geteuid = vi.spyOn(process as { geteuid(): number }, 'geteuid').mockReturnValue(uid);
+  onTestFinished(() => geteuid.mockRestore());
+  const statfs = async () => ({ type, bavail: 10, bfree: 10_096, blocks: 200_000, bsize: 4_096 });
+  expect(await new NodeDisk(root, { ...nodeFileCalls, statfs }).freeBytes()).toBe(freeBlocks * 4_096);
 });

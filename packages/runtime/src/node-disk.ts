@@ -26,6 +26,11 @@ import { type FileCalls, nodeFileCalls } from './file-calls.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 import { startWorkerThread } from './worker-thread.ts';
 
+/** The statfs(2) types of ext4, which reserves blocks for root, and of overlayfs, which usually runs on it. */
+const rootReserveTypes = [0xef53, 0x794c7630];
+/** The free blocks that ext4 withholds even from root. */
+const ext4OwnBlocks = 4096;
+
 /**
  * Larger reads check the file size first, so that a corrupt length cannot cause a huge allocation.
  */
@@ -97,9 +102,11 @@ export class NodeDisk implements Disk {
   }
 
   async freeBytes(): Promise<number> {
-    const { bavail, blocks, bsize } = await this.#inRoot((root) => this.#calls.statfs(root));
+    const { bavail, bfree, blocks, bsize, type } = await this.#inRoot((root) => this.#calls.statfs(root));
     // Some FUSE file systems report no size at all.
-    return blocks === 0 ? Number.POSITIVE_INFINITY : bavail * bsize;
+    if (blocks === 0) return Number.POSITIVE_INFINITY;
+    const hasRootReserve = rootReserveTypes.includes(type) && process.geteuid?.() === 0;
+    return Math.max(bavail, hasRootReserve ? bfree - ext4OwnBlocks : 0) * bsize;
   }
 
   #openFile(path: string, flags: number, writable: boolean): Promise<DiskFile> {

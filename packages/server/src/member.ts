@@ -695,8 +695,8 @@ function enforceQuota(
     isServing: () => live.isServing,
     state: () => live.state,
     propose,
-    freeSpace: () => {
-      const isCompacting = compactor.freeSpace();
+    freeSpace: (shortage) => {
+      const isCompacting = compactor.freeSpace(shortage);
       return defragmenter.freeSpace() || isCompacting;
     },
     withheldBytes: () => defragmenter.withheldBytes,

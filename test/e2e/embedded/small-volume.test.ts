@@ -79,4 +79,5 @@ test('a store without a logger warns of another program, and open says how much 
     expect.stringMatching(/^ENOSPC .*open\(\) needs up to 16 MiB of free disk space/),
     'value',
   ]);
+  expect(stderr).not.toMatch(/\d{4,} %|Bytes\W+1\b/);
 });

@@ -7,6 +7,7 @@ import type { Counter } from '@quorate/base';
 import type { SpaceLimit } from '@quorate/quota';
 import type { MemberConfig } from '../config.ts';
 import type { Runtime } from '../runtime.ts';
+import type { DiskLimit } from './disk-limit.ts';
 import type { LiveState } from './live-state.ts';
 import type { StoreDefragmenter } from './store-defragmenter.ts';
 
@@ -15,6 +16,8 @@ export interface AutoDefragmenterOptions {
   readonly runtime: Pick<Runtime, 'clock' | 'logger' | 'meter' | 'onFatal' | 'spaceNotices'>;
   readonly live: Pick<LiveState, 'current' | 'isReceivingSnapshot' | 'stopping'>;
   readonly quota: SpaceLimit;
+  /** Undefined if the disk's free space does not limit the store. */
+  readonly disk?: Pick<DiskLimit, 'canDefragment'> | undefined;
   readonly defragmenter: Pick<StoreDefragmenter, 'copy'>;
   /** Called when an estimate, and the run that followed it, have finished. */
   readonly onIdle: () => void;
@@ -115,8 +118,10 @@ export class AutoDefragmenter {
   }
 
   #startIfChanged(): void {
-    const { live, onIdle, quota, runtime } = this.#options;
+    const { disk, live, onIdle, quota, runtime } = this.#options;
     if (!this.#isEnabled || quota.limitBytes === 0 || this.isBusy || live.current === undefined) return;
+    // An estimate pins pages, so concurrent commits would grow the file into the WAL's space.
+    if (disk?.canDefragment === false) return;
     const { backend, store } = live.current;
     if (!this.#staysInUse(backend) || runtime.clock.nowMs() < (this.#retryAtMs ?? 0)) return;
     const last = this.#estimated;

@@ -1,7 +1,7 @@
 import { ManualClock } from '@quorate/base/testing';
 import { op } from '@quorate/client';
 import { DeleteRangeRequest, InternalRaftRequest, RequestOp, TxnRequest } from '@quorate/proto';
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test, vi } from 'vitest';
 import { DiskLimit, type DiskLimitOptions } from './disk-limit.ts';
 
 const MiB = 1024 ** 2;
@@ -10,10 +10,12 @@ const anyPut = InternalRaftRequest.create();
 let sizes: { free: number; file: number; inUse: number; copy: number };
 let keyCount: number;
 let hasOpenViews: boolean;
+let commits: Record<'commitDurably' | 'untilDurable', () => Promise<number>>;
 let disk: DiskLimit;
 
 beforeEach(() => {
   [sizes, keyCount, hasOpenViews] = [{ free: 1_000, file: 0, inUse: 0, copy: 0 }, 0, false];
+  commits = { commitDurably: async () => 0, untilDurable: async () => 0 };
   const visitSizes = (_key: string, _end: string, visit: (keyBytes: number) => void): void => {
     for (let i = 0; i < keyCount; i++) visit(20);
   };
@@ -24,7 +26,7 @@ beforeEach(() => {
       runningCopy: { sizeBytes: sizes.copy * MiB },
       hasOpenViews,
     },
-    commits: { commitDurably: async () => 0, untilDurable: async () => 0 },
+    commits,
     store: { keyCount, read: () => ({ sizes: visitSizes }) },
   });
   disk = new DiskLimit({
@@ -84,6 +86,38 @@ test('free pages stop counting when the file grows despite them, until more are 
   expect(await limitWith({ free: 40, file: 960, inUse: 524 })).toBe(500);
   expect(await limitWith({ inUse: 520 })).toBe(500);
   expect(await limitWith({ inUse: 400 })).toBe(936);
+});
+
+test('free pages stop counting as soon as the file enters the working space', async () => {
+  await limitWith({ free: 14, file: 75, inUse: 70 });
+  await limitWith({ free: 12, file: 77 });
+  expect([disk.admits(anyPut, 300), disk.canDefragment]).toEqual([false, false]);
+});
+
+test('a large write fits a mostly empty file if the WAL has space for it', async () => {
+  await limitWith({ free: 7, file: 85, inUse: 60 });
+  expect(disk.admits(anyPut, MiB)).toBe(false);
+  await limitWith({ inUse: 1 });
+  expect([disk.admits(anyPut, MiB), disk.admits(anyPut, 3 * MiB)]).toEqual([true, false]);
+});
+
+test('a compaction leaves the floor and the next WAL segment free', async () => {
+  await limitWith({ free: 9, file: 80, inUse: 80 });
+  expect(disk.compactionRowsMax).toBe(16);
+});
+
+test.each(['backlog', 'confirmation'])('a %s does not wait for the commit interval', async (cause) => {
+  await limitWith({ free: 100, file: 900, inUse: 900 });
+  const commit = new Promise<number>(() => {});
+  commits.untilDurable = () => commit;
+  commits.commitDurably = vi.fn(() => commit);
+  disk.reserve(anyPut, 300)!();
+  disk.check();
+  expect(commits.commitDurably).not.toHaveBeenCalled();
+  if (cause === 'backlog') disk.reserve(anyPut, 7 * MiB);
+  else void disk.measure();
+  disk.check();
+  expect(commits.commitDurably).toHaveBeenCalledOnce();
 });
 
 test('growth under an open view says nothing about the free pages', async () => {

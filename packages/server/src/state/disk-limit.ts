@@ -31,7 +31,7 @@ const problemMs = 10_000;
 const amplification = 3;
 /** A write may take half of the space, and a large one takes twice its cost. */
 const singleWriteFactor = 4;
-/** The fraction of the working space that large deletes and a growing file must leave. */
+/** The fraction of the working space that large deletes must leave. */
 const workingFractionMin = 0.75;
 /** Unusable free pages count again once the bytes in use have fallen to this fraction. */
 const retrialFraction = 0.95;
@@ -98,10 +98,18 @@ export class DiskLimit {
   /** The number of rows that a compaction may remove in one commit. */
   get compactionRowsMax(): number {
     if (this.#last === undefined) return Number.POSITIVE_INFINITY;
-    // The file never shrinks, so it must leave the WAL its space. The newest free pages are not reusable yet.
-    const growthBytes = Math.max(this.freeBytes - this.#last.workingBytes / 2, 0);
+    // The file never shrinks, and the WAL may be about to add a segment, which must not take the floor.
+    const { floorBytes, workingBytes } = this.#last;
+    const keptBytes = Math.max(workingBytes / 2, floorBytes + this.#options.segmentBytes);
+    const growthBytes = Math.max(this.freeBytes - keptBytes, 0);
+    // The newest free pages are not reusable yet.
     const reusableBytes = (this.#availableBytes() - this.freeBytes) / 4;
     return Math.max(Math.floor((growthBytes + reusableBytes) / removalBytes), compactionRowsMin);
+  }
+
+  /** Whether any copy of the store could fit alongside the working space. */
+  get canDefragment(): boolean {
+    return this.freeBytes > (this.#last?.workingBytes ?? 0);
   }
 
   get canCompact(): boolean {
@@ -118,7 +126,7 @@ export class DiskLimit {
   /** Returns whether `request`, which may add `cost` bytes and the tombstones of its deletes, fits. */
   admits(request: InternalRaftRequest, cost: number): boolean {
     if (this.#last === undefined) return true;
-    if (cost > 0 && singleWriteFactor * cost > this.#aboveFloorBytes()) return false;
+    if (cost > 0 && this.#neededBytes(cost) > this.#aboveFloorBytes()) return false;
     if (cost > 0 && this.inUseBytes + cost >= this.limitBytes) return false;
     const tombstoneBytes = this.#tombstoneBytesOf(request);
     if (tombstoneBytes === 0) return true;
@@ -158,19 +166,16 @@ export class DiskLimit {
 
   /** Starts a measurement if one is due. Cheap enough to call on every tick, and whenever writes wait. */
   check(): void {
+    if (this.isBacklogged) this.#commitApplied();
     if (this.#running !== undefined) return;
     const isChanging = this.#appliedBytes > 0 || this.#options.state()?.store.isCompacting === true;
-    if (isChanging || this.#options.clock.nowMs() - this.#attemptedMs >= idleIntervalMs) void this.measure();
+    if (isChanging || this.#options.clock.nowMs() - this.#attemptedMs >= idleIntervalMs) void this.#start();
   }
 
   /** Resolves after a measurement that includes all applied writes. Never rejects. */
   measure(): Promise<void> {
-    if (this.#running === undefined) {
-      this.#running = this.#measure().finally(() => {
-        this.#running = undefined;
-      });
-      return this.#running;
-    }
+    this.#commitApplied();
+    if (this.#running === undefined) return this.#start();
     this.#next ??= this.#running.then(() => {
       this.#next = undefined;
       return this.measure();
@@ -178,13 +183,26 @@ export class DiskLimit {
     return this.#next;
   }
 
+  /** Spares waiting writes the commit interval. The commit schedule reports a failed commit. */
+  #commitApplied(): void {
+    if (this.#appliedBytes === 0) return;
+    const commits = this.#options.state()?.commits;
+    commits?.commitDurably().catch(() => {});
+  }
+
+  #start(): Promise<void> {
+    this.#running = this.#measure().finally(() => {
+      this.#running = undefined;
+    });
+    return this.#running;
+  }
+
   async #measure(): Promise<void> {
     const { clock, freeBytes: measureFreeBytes, segmentBytes, state } = this.#options;
     const appliedBytes = this.#appliedBytes;
     const commits = state()?.commits;
     // The commit schedule reports a failed commit.
-    if (appliedBytes > 0)
-      await (this.isBacklogged ? commits?.commitDurably() : commits?.untilDurable())?.catch(() => {});
+    if (appliedBytes > 0) await commits?.untilDurable().catch(() => {});
     // Read the sizes first, so that a commit during the measurement can only lower the limit.
     const { backend, store } = state() ?? {};
     const fileBytes = backend?.sizeBytes() ?? 0;
@@ -205,7 +223,7 @@ export class DiskLimit {
     const inUseBytes = this.inUseBytes;
     const freeBytes = current.freeBytes + current.copyBytes;
     const hasGrown = previous.fileBytes > 0 && current.fileBytes > previous.fileBytes;
-    if (hasGrown && !previous.hadViews && !current.hadViews && freeBytes < workingFractionMin * current.workingBytes)
+    if (hasGrown && !previous.hadViews && !current.hadViews && freeBytes < current.workingBytes)
       this.#usableBytes = inUseBytes;
     else if (freeBytes >= current.workingBytes || inUseBytes < retrialFraction * (this.#usableBytes ?? 0))
       this.#usableBytes = undefined;
@@ -213,6 +231,13 @@ export class DiskLimit {
 
   get #inFlightBytes(): number {
     return this.#proposedBytes + this.#appliedBytes;
+  }
+
+  /** Returns the free disk space that one write needs. In a mostly empty file, only the WAL needs any. */
+  #neededBytes(cost: number): number {
+    const neededBytes = singleWriteFactor * cost;
+    const reusableBytes = this.#usableBytes === undefined ? this.#availableBytes() - this.freeBytes : 0;
+    return reusableBytes > Math.max(this.inUseBytes, neededBytes) ? cost : neededBytes;
   }
 
   #aboveFloorBytes(): number {

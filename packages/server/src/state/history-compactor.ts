@@ -19,6 +19,7 @@ import type { DiskLimit } from './disk-limit.ts';
 import type { HistoryReaders } from './history-readers.ts';
 import { keepsAllHistory } from './legacy-history.ts';
 import type { LiveState } from './live-state.ts';
+import type { Shortage } from './space-gate.ts';
 
 export interface HistoryCompactorOptions {
   readonly config: MemberConfig;
@@ -86,13 +87,14 @@ export class HistoryCompactor {
    * Frees space for waiting writes by compacting half of the history, or all of it if it is small.
    * Returns false if there is nothing to compact.
    */
-  freeSpace(): boolean {
+  freeSpace(shortage: Shortage): boolean {
     const { config, disk, runtime, live } = this.#options;
     if (!live.isServing || !config.compactOnNoSpace || disk?.canCompact === false) return false;
     const { store } = live.state;
     if (!this.#isBusy(store)) {
       const history = historyOf(store);
       if (history.count === 0 || store.compactRevision >= store.currentRevision) return false;
+      if (shortage === 'disk' && !this.#mayCompactForDisk(history)) return false;
       const count = this.#isWorthCompacting(history) ? Math.ceil(history.count / 2) : history.count;
       this.#compact(store, Math.max(store.revisionOfHistory(count), store.compactRevision + 1));
     }
@@ -111,7 +113,16 @@ export class HistoryCompactor {
     const count = this.#limit === undefined ? 0 : excessOf(history, this.#limit);
     if (count > 0 || hasSpace || !this.#options.config.compactOnNoSpace || !this.#isWorthCompacting(history))
       return count;
+    if (this.#options.quota.isDiskBound && !this.#mayCompactForDisk(history)) return 0;
     return Math.ceil(history.count / 2);
+  }
+
+  /** Whether this member's disk justifies a compaction, which takes the history from all other members too. */
+  #mayCompactForDisk(history: History): boolean {
+    const { config, live, quota } = this.#options;
+    if (config.embedded === 'standalone') return true;
+    const deficitBytes = live.state.backend.sizeInUseBytes() - quota.limitBytes;
+    return this.#isWorthCompacting(history) && history.sizeBytes > deficitBytes;
   }
 
   #isWorthCompacting({ sizeBytes }: History): boolean {

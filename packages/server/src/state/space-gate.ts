@@ -12,6 +12,9 @@ import type { DiskLimit } from './disk-limit.ts';
 import type { StateMachine } from './state-machine.ts';
 import type { Write } from './write.ts';
 
+/** What writes lack. A shortage of both counts as `quota`. */
+export type Shortage = 'quota' | 'disk';
+
 export interface SpaceGateOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
@@ -26,7 +29,7 @@ export interface SpaceGateOptions {
   /** Proposes `request` and calls `done` with its result or error. */
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
   /** Starts or continues a compaction or defragmentation. Returns false if no space can be freed. */
-  readonly freeSpace: () => boolean;
+  readonly freeSpace: (shortage: Shortage) => boolean;
   /** Returns the part of the quota that writes have to wait for, so that they do not outrun a defragmentation. */
   readonly withheldBytes?: () => number;
   /** Returns the bytes that the running defragmentation will free. A write may use them once its wait has ended. */
@@ -120,7 +123,7 @@ export class SpaceGate {
     // Writes that wait only for withheld space are no reason to discard history.
     const lacksSpace = isRaised || [...this.#waiting.keys()].some(({ cost }) => !this.#fits(cost));
     const lacksDisk = [...this.#waiting.keys()].some((write) => !this.#fitsDisk(write));
-    if (!(lacksSpace || lacksDisk) || freeSpace()) {
+    if (!(lacksSpace || lacksDisk) || freeSpace(lacksSpace ? 'quota' : 'disk')) {
       this.#take((write, { sinceMs }) => this.#hasTimedOut(write, sinceMs)).forEach(this.#reject);
     } else if (isRaised) {
       this.#take().forEach(this.#reject);
@@ -203,7 +206,7 @@ export class SpaceGate {
     const { freeSpace, quota, state } = this.#options;
     const { backend, members } = state();
     const isNeeded = this.#othersWithAlarm().some((member) => members.has(member));
-    if (isNeeded && (!this.#hasFreedForOthers || !quota.hasHeadroom(backend.sizeInUseBytes()))) freeSpace();
+    if (isNeeded && (!this.#hasFreedForOthers || !quota.hasHeadroom(backend.sizeInUseBytes()))) freeSpace('quota');
     this.#hasFreedForOthers = isNeeded;
   }
 

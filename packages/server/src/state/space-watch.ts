@@ -131,7 +131,7 @@ export class SpaceWatch {
     const quotaBytes = quota.limitBytes;
     const share = `${Math.floor((100 * inUseBytes) / quotaBytes)} %`;
     if (quota.isDiskBound && level !== historyLevel) {
-      const facts = { inUseBytes, historyBytes, limitBytes: quotaBytes, ...(run !== '' && { run }) };
+      const facts = { inUseBytes, historyBytes, ...(run !== '' && { run }) };
       logger.warn('store is running out of disk space: delete keys, free up space or enlarge the volume', facts);
       return;
     }
