@@ -134,7 +134,7 @@ async function evictIfCrowded<Data>(context: WorkerContext<Data>, jobs: EndedJob
   await sleep(db.clock, eviction.pauseMs, signal);
   if (before !== undefined && (await isCrowding(context))) {
     warnOnce(
-      `queue ${keys.name} deletes completed jobs early, because the store is nearly full; keep fewer, or raise the quota`,
+      `queue ${keys.name} deletes completed jobs early, because the store is nearly full; keep fewer, or raise the quota, or enlarge the volume if the disk is the limit`,
     );
     await trim(context, jobs, Math.floor(before.count * (1 - eviction.fraction)), signal);
   }
