@@ -101,6 +101,12 @@ test('a large write fits a mostly empty file if the WAL has space for it', async
   expect([disk.admits(anyPut, MiB), disk.admits(anyPut, 3 * MiB)]).toEqual([true, false]);
 });
 
+test('the pages that a compaction frees count, even if it grows the file', async () => {
+  await limitWith({ free: 12, file: 77, inUse: 77 });
+  await limitWith({ free: 9, file: 80, inUse: 60 });
+  expect(disk.admits(anyPut, 300)).toBe(true);
+});
+
 test('a compaction leaves the floor and the next WAL segment free', async () => {
   await limitWith({ free: 9, file: 80, inUse: 80 });
   expect(disk.compactionRowsMax).toBe(16);

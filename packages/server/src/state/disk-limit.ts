@@ -19,6 +19,7 @@ export interface DiskLimitOptions {
 interface Measurement extends DiskReserves {
   readonly freeBytes: number;
   readonly fileBytes: number;
+  readonly inUseBytes: number;
   /** The size of a running defragmentation's copy, whose space is in use only temporarily. */
   readonly copyBytes: number;
   readonly hadViews: boolean;
@@ -31,7 +32,7 @@ const problemMs = 10_000;
 const amplification = 3;
 /** A write may take half of the space, and a large one takes twice its cost. */
 const singleWriteFactor = 4;
-/** The fraction of the working space that large deletes must leave. */
+/** The fraction of the working space that large deletes and a growing file must leave. */
 const workingFractionMin = 0.75;
 /** Unusable free pages count again once the bytes in use have fallen to this fraction. */
 const retrialFraction = 0.95;
@@ -215,15 +216,19 @@ export class DiskLimit {
     this.#appliedBytes -= appliedBytes;
     const previous = this.#last;
     const reserves = diskReservesOf({ freeBytes: freeBytes + copyBytes, fileBytes, keyCount, segmentBytes });
-    this.#last = Number.isFinite(freeBytes) ? { ...reserves, freeBytes, fileBytes, copyBytes, hadViews } : undefined;
+    const sizes = { freeBytes, fileBytes, copyBytes, inUseBytes: this.inUseBytes };
+    this.#last = Number.isFinite(freeBytes) ? { ...reserves, ...sizes, hadViews } : undefined;
     if (previous !== undefined && this.#last !== undefined) this.#judgeFreePages(previous, this.#last);
   }
 
   #judgeFreePages(previous: Measurement, current: Measurement): void {
-    const inUseBytes = this.inUseBytes;
+    const { inUseBytes } = current;
     const freeBytes = current.freeBytes + current.copyBytes;
     const hasGrown = previous.fileBytes > 0 && current.fileBytes > previous.fileBytes;
-    if (hasGrown && !previous.hadViews && !current.hadViews && freeBytes < current.workingBytes)
+    // The pages that a compaction has just freed have had no chance to be reused.
+    const isFilling = hasGrown && inUseBytes >= previous.inUseBytes && !previous.hadViews && !current.hadViews;
+    const walBytes = Math.min(current.floorBytes + 2 * this.#options.segmentBytes, current.workingBytes);
+    if (isFilling && freeBytes < Math.max(workingFractionMin * current.workingBytes, walBytes))
       this.#usableBytes = inUseBytes;
     else if (freeBytes >= current.workingBytes || inUseBytes < retrialFraction * (this.#usableBytes ?? 0))
       this.#usableBytes = undefined;
