@@ -15,10 +15,8 @@ endpoints=$(echo "${KVCTL_ENDPOINTS:-http://127.0.0.1:2379}" | tr , ' ')
 main() {
   lock
   trap remove_temporary_files EXIT
-  if ! back_up; then
-    free_space || exit 1
-    back_up || exit 1
-  fi
+  # A snapshot omits the gaps in the store's pages, so the previous one is often the better estimate.
+  attempt || retry_with_space_for "$(snapshot_size_kib)" || retry_with_space_for "$(store_size_kib)" || exit 1
   echo "Snapshot tested and renamed to $backup"
   # systemd passes a symbolic link, which find follows only with -H.
   find -H "$directory" -name 'kvd-*.db' ! -name "${backup##*/}" -mtime +"${KEEP_DAYS:-30}" -exec rm {} +
@@ -36,6 +34,14 @@ lock() {
 
 remove_temporary_files() {
   rm -rf "$trial" "$trial.restoring" "$untested.part" "$directory"/kvd-*.db.part
+}
+
+# Runs one backup, and keeps its error output in $errors, because a full volume has no space for a log file.
+attempt() {
+  status=0
+  { errors=$(back_up 2>&1 >&3) || status=$?; } 3>&1
+  [ -z "$errors" ] || printf '%s\n' "$errors" >&2
+  return $status
 }
 
 back_up() {
@@ -64,10 +70,18 @@ current_endpoint() {
   echo 'Warning: no endpoint served a linearizable read, so a snapshot may lack recent writes' >&2
 }
 
-# Deletes just enough snapshots for a backup to fit. Fails, and deletes none, if space is not the problem or that would not solve it.
+# Retries only if the last attempt failed for lack of space.
+retry_with_space_for() {
+  case $errors in
+    *ENOSPC* | *[Nn]'o space left'*) free_space "$1" && attempt ;;
+    *) return 1 ;;
+  esac
+}
+
+# Deletes just enough snapshots for a backup of $1 KiB to fit. Fails, and deletes none, if it fits already or never would.
 free_space() {
   remove_temporary_files
-  store_kib=$(store_size_kib)
+  store_kib=$1
   [ -n "$store_kib" ] || return 1
   # The snapshot and its trial restore, each with a margin of 10%, and the trial's WAL.
   missing_kib=$((store_kib * 22 / 10 + 16384 - $(df -Pk "$directory/" | awk 'NR == 2 { print $4 }')))
@@ -80,6 +94,12 @@ free_space() {
     echo "Warning: the volume is full, so deleting $file; enlarge the volume or lower KEEP_DAYS" >&2
     rm "$file" || exit 1
   done
+}
+
+# Prints the size of the newest snapshot, unless the store is smaller.
+snapshot_size_kib() {
+  newest=$(snapshots | head -n 1)
+  [ -z "$newest" ] || store_size_kib | awk -v kib="$(du -k "$newest" | cut -f 1)" 'kib + 0 < $1 { print kib }'
 }
 
 # Prints the size of the largest member's data, or nothing if no member responds.

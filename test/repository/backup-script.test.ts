@@ -16,11 +16,11 @@ const script = fileURLToPath(new URL('../../deploy/backup.sh', import.meta.url))
 /** The store and each snapshot take 1 MiB. A trial restore takes that, plus 16 MiB. */
 const kvctl = `#!/bin/sh
   [ -z "$DOWN" ] || exit 1
-  step() { [ "$1" != "$KILL_AT" ] || { kill -KILL $PPID; exit 1; }; [ "$1" != "$FAIL_AT" ] || exit 1; }
-  needs_kib() { [ "$(df | awk 'NR == 2 { print $4 }')" -ge "$1" ] || exit 1; }
+  step() { [ "$1" != "$KILL_AT" ] || { kill -KILL $SCRIPT_PID $PPID; exit 1; }; [ "$1" != "$FAIL_AT" ] || exit 1; }
+  needs_kib() { [ "$(df | awk 'NR == 2 { print $4 }')" -ge "$1" ] || { echo 'Error: ENOSPC' >&2; exit 1; }; }
   case "$1 $2" in
     get*) eval "case $KVCTL_ENDPOINTS in \${WITH_QUORUM:-*}) ;; *) exit 1;; esac";;
-    'endpoint status') echo '"DBSizeInUse" : 1048576';;
+    'endpoint status') echo '"DBSizeInUse" :' \${IN_USE:-1048576};;
     'snapshot status') [ "$(head -c 7 "$3" | tr -cd a-z)" != corrupt ];;
     'snapshot save')
       for file; do :; done
@@ -59,7 +59,7 @@ function addSnapshots(agesInDays: readonly number[], { isCorrupt = false } = {})
 
 function backUp(settings: Record<string, string> = {}, wrapper: readonly string[] = []): SpawnSyncReturns<string> {
   const env = { PATH: `${root}:${process.env['PATH']}`, BACKUPS: backups, KVCTL_ENDPOINTS: 'a', ...settings };
-  const [program, ...args] = [...wrapper, 'sh', script, backups];
+  const [program, ...args] = [...wrapper, 'sh', '-c', 'SCRIPT_PID=$$ exec sh "$@"', 'sh', script, backups];
   return spawnSync(program!, args, { env, encoding: 'utf8' });
 }
 
@@ -122,7 +122,18 @@ describe('backup.sh', needs('date'), () => {
     expect([backUp({ COPIES: '5' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
   });
 
+  test('deletes nothing after another failure, even if the store looks too large for the volume', () => {
+    addSnapshots([1, 2, 3, 4, 5]);
+    const { status } = backUp({ COPIES: '8', IN_USE: '2500000', FAIL_AT: 'verify' });
+    expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
+  });
+
   describe('on a full volume', () => {
+    test('estimates from the last snapshot if the store is fragmented', () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      expect([backUp({ COPIES: '5', IN_USE: '9000000' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
+    });
+
     test('deletes only as many of the oldest snapshots as it must, and warns', () => {
       addSnapshots([1, 2, 3, 4, 5]);
       const { status, stderr } = backUp({ COPIES: '5' });
