@@ -70,6 +70,12 @@ test('free pages admit no write once the WAL has no space', async () => {
   expect([disk.admits(anyPut, 300), disk.canCompact]).toEqual([false, true]);
 });
 
+test('small writes in flight are no backlog above the limit, so that deletes share commits', async () => {
+  await limitWith({ free: 40, file: 960, inUse: 960 });
+  disk.reserve(anyPut, 10_000);
+  expect([disk.admits(anyPut, 300), disk.isBacklogged]).toEqual([false, false]);
+});
+
 test('writes stay in flight until a measurement follows their response', async () => {
   await limitWith({ free: 100, file: 900, inUse: 900 });
   const release = disk.reserve(anyPut, 7 * MiB)!;

@@ -120,7 +120,9 @@ export class DiskLimit {
   /** Whether the writes in flight could take half of the remaining space, so that further ones have to wait. */
   get isBacklogged(): boolean {
     if (this.#last === undefined || this.#inFlightBytes === 0) return false;
-    const remainingBytes = Math.min(this.limitBytes - this.inUseBytes, this.#aboveFloorBytes());
+    // At the limit, deletes must still share their commits. The reserve absorbs this much.
+    const belowLimitBytes = Math.max(this.limitBytes - this.inUseBytes, smallDeleteBytes);
+    const remainingBytes = Math.min(belowLimitBytes, this.#aboveFloorBytes());
     return amplification * this.#inFlightBytes > remainingBytes / 2;
   }
 
