@@ -217,7 +217,7 @@ export const client: readonly Bug[] = [
     violates: 'liveness',
     fault: 'A client never redials a connected balancer, so its watches stay on an isolated member.',
     file: 'packages/client/src/calls/failover-pool.ts',
-    from: 'await this.#tryNewConnection();',
+    from: 'await this.#tryNewConnection(beganMs);',
     to: 'undefined;',
   },
   {
@@ -234,7 +234,7 @@ export const client: readonly Bug[] = [
     like: 'commit f70e7446',
     fault: 'A followed map whose watch was compacted never reloads, and stays stale.',
     file: 'packages/client/src/space/range-follower.ts',
-    from: `this.#revision = undefined;
+    from: `this.#compacted(error);
           continue;`,
     to: 'continue;',
   },

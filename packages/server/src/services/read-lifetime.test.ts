@@ -153,7 +153,7 @@ test('a stream stops delaying compaction after waiting 10 s in total for its cli
   client.drain();
   clock.advance(3_000);
   expect(store.historyCount).toBe(keyCount);
-  clock.advance(2_000);
+  await clock.run(2_000);
   expect(store.historyCount).toBe(0);
   await clock.settle(compaction);
   client.drain();
@@ -161,11 +161,11 @@ test('a stream stops delaying compaction after waiting 10 s in total for its cli
   expect(client.outcome).toBe('compacted');
 });
 
-test('a blocked stream lets compaction proceed as soon as it is canceled', () => {
+test('a blocked stream lets compaction proceed as soon as it is canceled', async () => {
   client.isReading = false;
   reads.stream();
   void overwriteAndCompact();
   cancelCall(client);
-  clock.advance(1_000);
+  await clock.run(1_000);
   expect(store.historyCount).toBe(0);
 });
