@@ -359,7 +359,9 @@ export class Calls implements Caller {
   /** Records a failed attempt. Returns true if the call is to be retried. */
   #failed(call: Call, failure: unknown): boolean {
     const connection = call.connection!;
-    if (kvCodeOf(failure) === 'timeout') this.#pool.timedOut(connection, call.flight);
+    // Probes would otherwise keep a connection whose member times out every call.
+    if (kvCodeOf(failure) === 'timeout' && call.flight?.isMonitored === true)
+      this.#pool.timedOut(connection, call.flight);
     if (isErrorResponse(failure)) this.#pool.succeeded(connection);
     if (lacksQuorum(failure)) this.#pool.doubt(connection);
     const mayLogIn = call.attempt < attemptsMax && !isInvalidUserName(call, failure);

@@ -260,7 +260,7 @@ export class FailoverPool extends EndpointPool {
     if (nowMs - outage.lastTrialMs < intervalMs || dialers.length === 0 || this.isClosed) return undefined;
     outage.lastTrialMs = nowMs;
     // A handshake on a slow link can take longer than the dial timeout.
-    const timeoutMinMs = Math.min(nowMs - outage.beganMs, trialIntervalMaxMs);
+    const timeoutMinMs = Math.min(nowMs - outage.beganMs, 2 * this.#options.dialTimeoutMs);
     const trial = await this.#dialTrial(dialers[outage.trials++ % dialers.length]!, timeoutMinMs);
     if (trial === undefined || (await this.#serves(trial))) return trial;
     this.#decide(trial, false);

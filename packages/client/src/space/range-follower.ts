@@ -75,6 +75,8 @@ export class RangeFollower {
   #unchangedRevision = 0;
   /** The value of `#revision` whose comparison with the store is running, or has found a difference. */
   #comparedRevision: number | undefined;
+  /** A map that is catching up changes its revision with each batch, which must not start a scan each. */
+  #isComparing = false;
   /** Whether the latest progress response left the watch behind the store. */
   #lackedProgress = false;
   /** Header of the latest response. */
@@ -274,8 +276,10 @@ export class RangeFollower {
    */
   async #compare(): Promise<void> {
     const revision = this.#revision;
-    if (!this.#lacksProgress || revision === undefined || revision === this.#comparedRevision) return;
+    if (!this.#lacksProgress || this.#isComparing || revision === undefined || revision === this.#comparedRevision)
+      return;
     this.#comparedRevision = revision;
+    this.#isComparing = true;
     const { prefix, readTimeoutMs: timeoutMs, signal } = this.#options;
     const read = (options: GetOptions) =>
       this.#space.kv.get(prefix, { ...this.#range, ...options }, { timeoutMs, signal });
@@ -292,6 +296,8 @@ export class RangeFollower {
     } catch (error) {
       // After any other error, the next poll of `sync` retries.
       if (isCompacted(error) && revision === this.#revision) this.#reload();
+    } finally {
+      this.#isComparing = false;
     }
     this.#comparedRevision = undefined;
   }
