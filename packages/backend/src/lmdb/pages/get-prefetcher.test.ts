@@ -77,6 +77,25 @@ test('leaves the later rows of a long range to the read-ahead', async () => {
   expect(get(largeRow).length).toBeGreaterThan(0);
 });
 
+test.each([
+  ['the next row of a transaction', [5, 1], [5, 2], false],
+  ['the first row of the next revision', [5, 1], [6, 0], false],
+  ['a later row of the next revision', [5, 1], [6, 2], true],
+  ['a later revision', [5, 0], [7, 0], true],
+  ['the previous revision', [5, 0], [4, 0], true],
+] as const)('prefetches %s: %j then %j is %s', (_name, first, second, isPrefetched) => {
+  const rowKey = ([main, sub]: readonly [number, number]): Key =>
+    `${String.fromCharCode(main).padStart(8, '\0')}_${String.fromCharCode(sub).padStart(8, '\0')}`;
+  const read = vi.fn(() => {
+    throw new Error('EIO');
+  });
+  const prefetcher = new GetPrefetcher(read);
+  prefetcher.beforeGet(rowKey(first));
+  read.mockClear();
+  prefetcher.beforeGet(rowKey(second));
+  expect(read.mock.calls.length > 0).toBe(isPrefetched);
+});
+
 test('follows commits', async () => {
   const { prefetcher, get } = observed();
   get(0);

@@ -15,6 +15,9 @@ const getsPerCheck = 64;
 export const prefetchedGets = 10_000;
 /** Further gets in one synchronous run belong to a long range, whose later rows gain from the kernel's read-ahead. */
 export const burstGetsMax = 16;
+/** The positions of the last bytes of the two big-endian numbers in a row's key. */
+const mainRevisionEnd = 7;
+const subRevisionEnd = 16;
 /** Enough for the top of the tree and the latest leaf. */
 const cachedPages = 32;
 /** Scratch buffer for values. For a larger value, the kernel's read-ahead is useful. */
@@ -29,6 +32,7 @@ export class GetPrefetcher {
   #untilCount = prefetchedGets;
   #burstGets = 0;
   #isOutdated = true;
+  #previousKey: Key = '';
 
   constructor(read: ReadAt, countDiskReads: () => number = processDiskReads) {
     this.#finder = new RowFinder(read, cachedPages);
@@ -46,7 +50,8 @@ export class GetPrefetcher {
     if (++this.#getCount % getsPerCheck === 0) this.#checkDiskReads();
     if (this.#getCount > this.#untilCount) return;
     if (this.#burstGets++ === 0) microtask(this.#endBurst);
-    if (this.#burstGets <= burstGetsMax) this.#prefetch(key);
+    if (this.#burstGets <= burstGetsMax && !isNextRow(key, this.#previousKey)) this.#prefetch(key);
+    this.#previousKey = key;
   }
 
   readonly #endBurst = (): void => {
@@ -69,6 +74,16 @@ export class GetPrefetcher {
       // A concurrent commit can tear the meta page, so errors are left for the actual read to report.
     }
   }
+}
+
+/**
+ * Returns whether `key` is probably the revision after `previous`: its main or its sub revision is
+ * one higher. A caller that reads rows in the order of their writes gains from the read-ahead.
+ */
+function isNextRow(key: Key, previous: Key): boolean {
+  const isIncrementAt = (at: number): boolean =>
+    key.charCodeAt(at) === previous.charCodeAt(at) + 1 && key.startsWith(previous.slice(0, at));
+  return isIncrementAt(subRevisionEnd) || (isIncrementAt(mainRevisionEnd) && key.charCodeAt(subRevisionEnd) === 0);
 }
 
 /** Returns a number that grows when this process reads from disk. Some file systems count only the page faults. */
