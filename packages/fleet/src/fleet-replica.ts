@@ -178,7 +178,7 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
     this.#options = options;
     this.channel = new OrderedChannel(clock);
     this.#local = new MovableChannel(clock);
-    this.#remote = new VoterChannel(openChannel, random);
+    this.#remote = new VoterChannel(openChannel, random, clock);
     this.#finder = new LeaderFinder(openChannel);
     this.#opening = new Opening(options, this.#closed.signal);
     this.#seat = new SeatRecorder(options.logger);

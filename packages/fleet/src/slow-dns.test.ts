@@ -36,7 +36,7 @@ async function behindSlowDns(server: Server) {
   const url = `http://localhost:${(server.address() as AddressInfo).port}`;
   const parts = { clock, logger: silentLogger, meter: silentMeter, version: 't', listenUrls: [], advertiseUrls: [] };
   const channel = peerChannels(parts)({ id: 1n, url });
-  const voters = new VoterChannel(() => channel, { below: () => 0 } as never);
+  const voters = new VoterChannel(() => channel, { below: () => 0 } as never, clock);
   voters.update(7n, [{ id: 1n, url }]);
   const transport = new GrpcPeerTransport(parts);
   return { clock, url, channel, voters, transport, peers: transport.discovery };

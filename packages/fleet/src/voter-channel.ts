@@ -1,16 +1,18 @@
 /**
  * Carries the calls of a replica without a seat to the peer port of a voter. It starts at a random
- * voter, and moves to the next when that one is unavailable or no longer serves.
+ * voter, and moves to the next when that one is unavailable, no longer serves or has a full disk.
  */
-import { formatId, type Random } from '@quorate/base';
+import { type Clock, formatId, type Random } from '@quorate/base';
 import { RpcError } from '@quorate/client';
 import type { Attempt, BidiStream, Channel } from '@quorate/client/internal';
-import { Status } from '@quorate/proto';
+import { isDiskFullText, orderedWritePaths, Status } from '@quorate/proto';
 import { failingChannel } from './movable-channel.ts';
 import { clusterIdHeader, epochHeader, isSameTarget, type OpenPeerChannel, type PeerTarget } from './peer-target.ts';
 
 /** Time to wait for one voter's connection before trying the next. */
 const connectTimeoutMs = 1_000;
+/** Bounds the rate of new connections if the disks of all voters are full. */
+const fullDiskMoveMs = 1_000;
 
 interface Connection {
   readonly target: PeerTarget;
@@ -29,6 +31,7 @@ interface TrackedCall {
 
 export class VoterChannel implements Channel {
   readonly #open: OpenPeerChannel;
+  readonly #clock: Pick<Clock, 'nowMs'>;
   /** Connections that are current or still have calls in flight. */
   readonly #connections = new Set<Connection>();
   #targets: readonly PeerTarget[] = [];
@@ -36,9 +39,12 @@ export class VoterChannel implements Channel {
   #recordedEpoch = 0;
   #current: Connection | undefined;
   #cursor: number;
+  #writesInFlight = 0;
+  #leftFullDiskMs = Number.NEGATIVE_INFINITY;
 
-  constructor(open: OpenPeerChannel, random: Random) {
+  constructor(open: OpenPeerChannel, random: Random, clock: Pick<Clock, 'nowMs'>) {
     this.#open = open;
+    this.#clock = clock;
     this.#cursor = random.below(1 << 20);
   }
 
@@ -88,14 +94,28 @@ export class VoterChannel implements Channel {
 
   async unary(path: string, request: Buffer, given: Attempt): Promise<Buffer> {
     const { channel, attempt, ended } = this.#begin(given);
+    const writeCount = orderedWritePaths.has(path) ? 1 : 0;
+    this.#writesInFlight += writeCount;
     try {
-      const response = await channel.unary(path, request, attempt);
+      const response = await channel.unary(path, request, attempt).finally(() => {
+        this.#writesInFlight -= writeCount;
+      });
       ended();
       return response;
     } catch (error) {
       ended(error);
+      if (error instanceof RpcError && isDiskFullText(error.details)) this.#leaveFullDisk(channel);
       throw error;
     }
+  }
+
+  /** Moves only without writes in flight, which later ones could overtake through another voter. */
+  #leaveFullDisk(channel: Channel): void {
+    const nowMs = this.#clock.nowMs();
+    if (this.#current?.channel !== channel || this.#writesInFlight > 0) return;
+    if (nowMs - this.#leftFullDiskMs < fullDiskMoveMs) return;
+    this.#leftFullDiskMs = nowMs;
+    this.#moveOn(this.#current);
   }
 
   async *serverStream(path: string, request: Buffer, given: Attempt): AsyncGenerator<Buffer, void, undefined> {

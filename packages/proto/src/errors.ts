@@ -141,9 +141,14 @@ const codesByText: ReadonlyMap<string, KvErrorCode> = new Map(
 /** Precedes the explanation of a `noSpace` error that the disk caused, instead of the quota. */
 const noSpacePrefix = `${kvErrors.noSpace.message}: `;
 
+/** Returns whether a server's error message says that its disk is full. */
+export function isDiskFullText(message: string): boolean {
+  return message.startsWith(noSpacePrefix);
+}
+
 /** Returns the code for a server's error message, or undefined if it is not an etcd error. */
 export function kvErrorCodeOf(message: string): KvErrorCode | undefined {
-  return codesByText.get(message) ?? (message.startsWith(noSpacePrefix) ? 'noSpace' : undefined);
+  return codesByText.get(message) ?? (isDiskFullText(message) ? 'noSpace' : undefined);
 }
 
 /**

@@ -1,6 +1,14 @@
 export { type Codec, type EnumTable, type FieldInfo, type FieldKind, isExtension } from './codec.ts';
 export { DecodeError } from './decode-error.ts';
-export { KvError, type KvErrorCode, type KvErrorSpec, kvErrorCodeOf, kvErrors, watchCancelReasons } from './errors.ts';
+export {
+  isDiskFullText,
+  KvError,
+  type KvErrorCode,
+  type KvErrorSpec,
+  kvErrorCodeOf,
+  kvErrors,
+  watchCancelReasons,
+} from './errors.ts';
 export {
   encodeIdentifiedWrite,
   exactlyOnceMethods,
