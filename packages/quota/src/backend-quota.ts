@@ -58,6 +58,8 @@ const diskFraction = 1 / 3;
 export abstract class SpaceLimit {
   /** The limit, or 0 if there is none. */
   abstract get limitBytes(): number;
+  /** The configured quota, or 0 if it is disabled. */
+  abstract get quotaBytes(): number;
   /** Whether the limit currently comes from the disk's free space, instead of from the quota. */
   abstract get isDiskBound(): boolean;
 
@@ -123,11 +125,15 @@ export class Quota extends SpaceLimit {
     const help = 'Space quota in bytes; negative if disabled.';
     meter.gauge({ name: 'etcd_server_quota_backend_bytes', help }).set(limitBytes < 0 ? limitBytes : this.limitBytes);
   }
+
+  get quotaBytes(): number {
+    return this.limitBytes;
+  }
 }
 
 /** What a disk allows a store to have in use, and what it has in use. */
 export interface DiskAllowance {
-  readonly limitBytes: number;
+  readonly budget: { readonly limitBytes: number };
   readonly inUseBytes: number;
 }
 
@@ -143,13 +149,17 @@ export class QuotaOnDisk extends SpaceLimit {
   }
 
   get limitBytes(): number {
-    return (this.isDiskBound ? this.#disk : this.#quota).limitBytes;
+    return (this.isDiskBound ? this.#disk.budget : this.#quota).limitBytes;
+  }
+
+  get quotaBytes(): number {
+    return this.#quota.limitBytes;
   }
 
   get isDiskBound(): boolean {
-    const { limitBytes, inUseBytes } = this.#disk;
-    const quotaBytes = this.#quota.limitBytes;
-    return (quotaBytes === 0 || limitBytes < quotaBytes) && inUseBytes >= diskFraction * limitBytes;
+    const { limitBytes } = this.#disk.budget;
+    const { quotaBytes } = this;
+    return (quotaBytes === 0 || limitBytes < quotaBytes) && this.#disk.inUseBytes >= diskFraction * limitBytes;
   }
 }
 

@@ -12,5 +12,5 @@ export {
   SpaceLimit,
   txnCost,
 } from './backend-quota.ts';
-export { type DiskReserves, diskReservesOf, tombstoneOverheadBytes } from './disk-budget.ts';
+export { type DiskBudget, type DiskUsage, diskBudgetOf, unlimitedDiskBudget } from './disk-budget.ts';
 export { excessOf, type History, type HistoryLimit, multipleOf } from './history-limit.ts';

@@ -681,7 +681,6 @@ function enforceQuota(
   const compactor = new HistoryCompactor({
     ...layers,
     quota: limit,
-    quotaBytes: quota.limitBytes,
     readers,
     propose,
     onSpaceFreed: () => gate.check(),

@@ -66,6 +66,8 @@ test('a store warns, rejects writes without an alarm, restarts, and continues af
     expect(scenario.logged).toContainEqual(expect.stringContaining('running out of disk space'));
     expect(await scenario.fill()).toBe('noSpace');
     expect([scenario.usedFraction.toFixed(1), scenario.isAlarmed]).toEqual(['0.9', false]);
+    const { dbSizeDiskLimit = 0, dbSizeQuota } = host.running!.maintenance.status();
+    expect([(dbSizeDiskLimit / capacityBytes).toFixed(1), dbSizeQuota]).toEqual(['0.9', 2 * 1024 ** 3]);
     await cluster.scheduler.sleep(200);
     expect(scenario.logged).toContain('the disk is full, so this member rejects writes');
 

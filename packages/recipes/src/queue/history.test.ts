@@ -268,7 +268,20 @@ describe('the history', () => {
     expect([kept, warnings]).toEqual([range(20).slice(2).reverse(), [expect.stringContaining('nearly full')]]);
   });
 
+  const onSmallDisk = (liveBytes: number): QueueCluster<unknown>['usage'] => ({
+    dbSizeInUse: liveBytes,
+    dbSizeLive: liveBytes,
+    dbSizeQuota: 1e9,
+    dbSizeDiskLimit: 100_000,
+  });
+
+  test('gives way at the limit of a small disk', async () => {
+    const warnings = captureWarnings();
+    expect([(await keptWith(onSmallDisk(99_000))).length, warnings.length]).toEqual([18, 1]);
+  });
+
   test.each([
+    ['the disk of a store is only 95% full', onSmallDisk(95_000)],
     ['old revisions fill the store', { dbSizeInUse: 100_000, dbSizeLive: 50_000, dbSizeQuota: 100_000 }],
     ['the server does not report its live data', { dbSizeInUse: 100_000, dbSizeQuota: 100_000 }],
     ['it is too small to matter', { dbSizeInUse: 1e9, dbSizeLive: 1e9, dbSizeQuota: 1e9 }],

@@ -134,7 +134,7 @@ async function evictIfCrowded<Data>(context: WorkerContext<Data>, jobs: EndedJob
   await sleep(db.clock, eviction.pauseMs, signal);
   if (before !== undefined && (await isCrowding(context))) {
     warnOnce(
-      `queue ${keys.name} deletes completed jobs early, because the store is nearly full; keep fewer, or raise the quota, or enlarge the volume if the disk is the limit`,
+      `queue ${keys.name} deletes completed jobs early, because the store is nearly full; keep fewer, raise the quota or enlarge the volume`,
     );
     await trim(context, jobs, Math.floor(before.count * (1 - eviction.fraction)), signal);
   }
@@ -144,11 +144,11 @@ async function evictIfCrowded<Data>(context: WorkerContext<Data>, jobs: EndedJob
 /** Deleting keys does not help against old revisions, so only the size of the live data counts. */
 async function isCrowding<Data>({ db, keys }: WorkerContext<Data>): Promise<boolean> {
   try {
-    const { isLive, freeBytes, reserveBytes } = await readUsage(db);
-    if (!isLive || freeBytes >= reserveBytes) return false;
+    const { isLive, freeBytes, crowdedBytes } = await readUsage(db);
+    if (!isLive || freeBytes >= crowdedBytes) return false;
     const prefix = keys.list('completed');
     const estimates = await Promise.all([estimateBytes(db, prefix), estimateBytes(db, prefix, 'DESCEND')]);
-    return Math.max(...estimates) > eviction.fraction * reserveBytes;
+    return Math.max(...estimates) > eviction.fraction * crowdedBytes;
   } catch (error) {
     if (!isTransient(error)) throw error;
     return false;

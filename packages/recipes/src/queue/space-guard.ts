@@ -15,6 +15,8 @@ import type { QueueKeys } from './keys.ts';
 export interface Usage {
   readonly freeBytes: number;
   readonly reserveBytes: number;
+  /** The free space below which the store counts as nearly full for completed jobs. */
+  readonly crowdedBytes: number;
   /** True if `freeBytes` includes the space that history takes. */
   readonly isLive: boolean;
   /** Read on first use, which happens only near the quota. */
@@ -22,6 +24,8 @@ export interface Usage {
 }
 
 const reserveFraction = 0.1;
+/** A disk's limit already leaves up to 25% of the volume free, so completed jobs may come closer to it. */
+const diskCrowdedFraction = 0.02;
 const usageAgeMaxMs = 1_000;
 /** How long a write can take to show in the size that a member reports. */
 const reportingLagMs = 250;
@@ -30,7 +34,7 @@ const amplification = 2;
 const jobOverheadBytes = 512;
 /** The number of records from which the average size of a job is estimated. */
 const sampleSize = 8;
-const unlimited: Usage = { freeBytes: Number.POSITIVE_INFINITY, reserveBytes: 0, isLive: false };
+const unlimited: Usage = { freeBytes: Number.POSITIVE_INFINITY, reserveBytes: 0, crowdedBytes: 0, isLive: false };
 
 export class SpaceGuard {
   readonly #db: ValueSpace;
@@ -94,14 +98,16 @@ export class SpaceGuard {
 export async function readUsage(db: ValueSpace): Promise<Usage> {
   if (!(db instanceof KeyServices)) return unlimited;
   try {
-    const { dbSizeInUse, dbSizeLive, dbSizeQuota, errors } = await db.memberStatus();
+    const { dbSizeDiskLimit, dbSizeInUse, dbSizeLive, dbSizeQuota, errors } = await db.memberStatus();
     const isLive = dbSizeLive !== undefined;
     // etcd applies neither its quota nor its alarm to the nested transactions that add jobs.
-    if (!isLive && errors.some((text) => text.includes('NOSPACE'))) return { freeBytes: 0, reserveBytes: 0, isLive };
+    if (!isLive && errors.some((text) => text.includes('NOSPACE'))) return { ...unlimited, freeBytes: 0 };
+    const limitBytes = dbSizeDiskLimit ?? dbSizeQuota;
     // etcd reports its quota since version 3.6.
-    if (dbSizeQuota <= 0) return unlimited;
-    const freeBytes = dbSizeQuota - (dbSizeLive ?? dbSizeInUse);
-    return { freeBytes, reserveBytes: dbSizeQuota * reserveFraction, isLive };
+    if (limitBytes <= 0) return unlimited;
+    const freeBytes = limitBytes - (dbSizeLive ?? dbSizeInUse);
+    const crowdedBytes = limitBytes * (dbSizeDiskLimit === undefined ? reserveFraction : diskCrowdedFraction);
+    return { freeBytes, reserveBytes: limitBytes * reserveFraction, crowdedBytes, isLive };
   } catch (error) {
     if (isTransient(error) || error instanceof ClosedError) throw error;
     // Some versions of etcd report their status only to root.

@@ -33,7 +33,7 @@ export interface LogCompactorOptions {
   /** Lowers `logWindowBytesMax`. Undefined without a memory limit. */
   readonly memory?: MemberMemory | undefined;
   /** Also lowers it. Undefined if the disk's free space does not limit the store. */
-  readonly diskLimit?: { readonly logWindowBytesMax: number } | undefined;
+  readonly diskLimit?: { readonly budget: { readonly logWindowBytesMax: number } } | undefined;
   readonly crash: CrashPoints;
   readonly disk: Pick<Disk, 'freeBytes'>;
   readonly logger: Logger;
@@ -211,7 +211,7 @@ export class LogCompactor {
   get #windowBytes(): number {
     const { config, diskLimit, memory } = this.#options;
     const { logWindowBytesMax: max } = config;
-    return Math.min(max, memory?.sizes.logWindowBytes ?? max, diskLimit?.logWindowBytesMax ?? max);
+    return Math.min(max, memory?.sizes.logWindowBytes ?? max, diskLimit?.budget.logWindowBytesMax ?? max);
   }
 }
 

@@ -105,7 +105,8 @@ export class MaintenanceServer {
       isLearner,
       // The storage version follows the cluster version through upgrades and downgrades.
       storageVersion: members.clusterVersion ?? storageVersion,
-      dbSizeQuota: this.#quota.limitBytes,
+      dbSizeQuota: this.#quota.quotaBytes,
+      dbSizeDiskLimit: this.#quota.isDiskBound ? this.#quota.limitBytes : undefined,
       dbSizeLive: this.#quota.liveBytes(backend.sizeInUseBytes(), {
         historyBytes: store.historyBytes,
         isFreeingSpace: store.isCompacting || autoDefragmenter.isBusy,

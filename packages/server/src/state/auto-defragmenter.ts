@@ -17,7 +17,7 @@ export interface AutoDefragmenterOptions {
   readonly live: Pick<LiveState, 'current' | 'isReceivingSnapshot' | 'stopping'>;
   readonly quota: SpaceLimit;
   /** Undefined if the disk's free space does not limit the store. */
-  readonly disk?: Pick<DiskLimit, 'canDefragment'> | undefined;
+  readonly disk?: Pick<DiskLimit, 'budget'> | undefined;
   readonly defragmenter: Pick<StoreDefragmenter, 'copy'>;
   /** Called when an estimate, and the run that followed it, have finished. */
   readonly onIdle: () => void;
@@ -121,7 +121,7 @@ export class AutoDefragmenter {
     const { disk, live, onIdle, quota, runtime } = this.#options;
     if (!this.#isEnabled || quota.limitBytes === 0 || this.isBusy || live.current === undefined) return;
     // An estimate pins pages, so concurrent commits would grow the file into the WAL's space.
-    if (disk?.canDefragment === false) return;
+    if (disk?.budget.canDefragment === false) return;
     const { backend, store } = live.current;
     if (!this.#staysInUse(backend) || runtime.clock.nowMs() < (this.#retryAtMs ?? 0)) return;
     const last = this.#estimated;

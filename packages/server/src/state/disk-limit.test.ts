@@ -41,7 +41,7 @@ beforeEach(() => {
 async function limitWith(changes: Partial<typeof sizes>): Promise<number> {
   Object.assign(sizes, changes);
   await disk.measure();
-  return disk.limitBytes / MiB;
+  return disk.budget.limitBytes / MiB;
 }
 
 test('the limit stays the same while the file grows, frees pages or is copied', async () => {
@@ -67,7 +67,7 @@ test.each([
 
 test('free pages admit no write once the WAL has no space', async () => {
   await limitWith({ free: 4, file: 900, inUse: 100 });
-  expect([disk.admits(anyPut, 300), disk.canCompact]).toEqual([false, true]);
+  expect([disk.admits(anyPut, 300), disk.budget.canCompact]).toEqual([false, true]);
 });
 
 test('small writes in flight are no backlog above the limit, so that deletes share commits', async () => {
@@ -97,7 +97,7 @@ test('free pages stop counting when the file grows despite them, until more are 
 test('free pages stop counting as soon as the file enters the working space', async () => {
   await limitWith({ free: 14, file: 75, inUse: 70 });
   await limitWith({ free: 12, file: 77 });
-  expect([disk.admits(anyPut, 300), disk.canDefragment]).toEqual([false, false]);
+  expect([disk.admits(anyPut, 300), disk.budget.canDefragment]).toEqual([false, false]);
 });
 
 test('a large write fits a mostly empty file if the WAL has space for it', async () => {
@@ -115,7 +115,7 @@ test('the pages that a compaction frees count, even if it grows the file', async
 
 test('a compaction leaves the floor and the next WAL segment free', async () => {
   await limitWith({ free: 9, file: 80, inUse: 80 });
-  expect(disk.compactionRowsMax).toBe(16);
+  expect(disk.budget.compactionRowsMax).toBe(16);
 });
 
 test.each(['backlog', 'confirmation'])('a %s does not wait for the commit interval', async (cause) => {
@@ -157,9 +157,13 @@ test('a full store admits deletes, unless their tombstones would fill the disk',
 
 test('compactions and the WAL shrink with the free space', async () => {
   await limitWith({ free: 40, file: 900, inUse: 900 });
-  expect(disk.compactionRowsMax).toBe(256);
+  expect(disk.budget.compactionRowsMax).toBe(256);
   await limitWith({ free: 8 });
-  expect([disk.compactionRowsMax, disk.logWindowBytesMax, disk.canCompact]).toEqual([16, 2 * MiB, true]);
+  expect([disk.budget.compactionRowsMax, disk.budget.logWindowBytesMax, disk.budget.canCompact]).toEqual([
+    16,
+    2 * MiB,
+    true,
+  ]);
   await limitWith({ free: 0 });
-  expect(disk.canCompact).toBe(false);
+  expect(disk.budget.canCompact).toBe(false);
 });

@@ -27,9 +27,7 @@ export interface HistoryCompactorOptions {
   readonly leadership: Leadership;
   readonly live: LiveState;
   readonly quota: SpaceLimit;
-  /** The configured quota, or 0. The history limit does not follow the disk. */
-  readonly quotaBytes: number;
-  readonly disk: Pick<DiskLimit, 'canCompact'> | undefined;
+  readonly disk: Pick<DiskLimit, 'budget'> | undefined;
   readonly readers: HistoryReaders;
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
   /** Called when a compaction has freed space. */
@@ -61,7 +59,8 @@ export class HistoryCompactor {
 
   constructor(options: HistoryCompactorOptions) {
     this.#options = options;
-    this.#limit = historyLimitOf(options.config, options.quotaBytes);
+    // The history limit does not follow the disk.
+    this.#limit = historyLimitOf(options.config, options.quota.quotaBytes);
   }
 
   /** Compacts if the history is too large. Cheap enough to call on every tick. */
@@ -76,7 +75,7 @@ export class HistoryCompactor {
     store.expediteCompaction(
       isUrgent || (limit !== undefined && excessOf(history, multipleOf(limit, expediteFactor)) > 0),
     );
-    if (keepsAll || !leadership.isLeader || this.#isBusy(store) || disk?.canCompact === false) return;
+    if (keepsAll || !leadership.isLeader || this.#isBusy(store) || disk?.budget.canCompact === false) return;
     const hasSpace = quota.hasHeadroom(backend.sizeInUseBytes());
     const count = this.#excess(history, hasSpace);
     if (count > 0)
@@ -89,7 +88,7 @@ export class HistoryCompactor {
    */
   freeSpace(shortage: Shortage): boolean {
     const { config, disk, runtime, live } = this.#options;
-    if (!live.isServing || !config.compactOnNoSpace || disk?.canCompact === false) return false;
+    if (!live.isServing || !config.compactOnNoSpace || disk?.budget.canCompact === false) return false;
     const { store } = live.state;
     if (!this.#isBusy(store)) {
       const history = historyOf(store);

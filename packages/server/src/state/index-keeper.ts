@@ -17,7 +17,7 @@ import type { StateMachine } from './state-machine.ts';
 
 export interface IndexKeeperOptions {
   readonly runtime: IndexFileRuntime;
-  readonly disk?: { readonly optionalFileBytesMax: number } | undefined;
+  readonly disk?: { readonly budget: { readonly optionalFileBytesMax: number } } | undefined;
   readonly incarnation: bigint;
   /** Minimum number of versions worth saving. Fewer are read from the store just as quickly. */
   readonly versionsMin: number;
@@ -139,7 +139,7 @@ export class IndexKeeper {
   }
 
   #fitsDisk(versionCount: number): boolean {
-    return versionCount * versionBytes <= (this.#options.disk?.optionalFileBytesMax ?? Number.POSITIVE_INFINITY);
+    return versionCount * versionBytes <= (this.#options.disk?.budget.optionalFileBytesMax ?? Number.POSITIVE_INFINITY);
   }
 
   async #write(state: StateMachine): Promise<void> {

@@ -34,7 +34,7 @@ export interface LiveStateOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
   readonly identity: PeerIdentity;
-  readonly disk?: Pick<DiskLimit, 'compactionRowsMax' | 'optionalFileBytesMax'> | undefined;
+  readonly disk?: Pick<DiskLimit, 'budget'> | undefined;
   /** Its sync latency throttles snapshot transfers. */
   readonly wal: Wal;
   /** The index after which a pending recovery can take effect. */

@@ -5,8 +5,8 @@ import { AlarmMember, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, K
 import { Quota } from '@quorate/quota';
 import type { Reply } from '@quorate/rpc';
 import { beforeEach, expect, test } from 'vitest';
-import { SpaceGate } from './space-gate.ts';
-import { Write } from './write.ts';
+import { SpaceGate, type SpaceGateOptions } from './space-gate.ts';
+import { Write, type WriteCall } from './write.ts';
 
 const me = 1n;
 const timeoutMs = 5_000;
@@ -40,7 +40,7 @@ beforeEach(() => {
   outcomes = [];
 });
 
-function gate(disarms = true): SpaceGate {
+function gate(disarms = true, disk?: SpaceGateOptions['disk']): SpaceGate {
   const state = {
     // The file never shrinks automatically, so its size is irrelevant.
     backend: { sizeBytes: () => 5_000, sizeInUseBytes: () => inUseBytes, stagedBytes },
@@ -56,6 +56,7 @@ function gate(disarms = true): SpaceGate {
     memberId: me,
     clock,
     quota: new Quota({ limitBytes: 1_000, logger: silentLogger, meter: silentMeter }),
+    disk,
     isLeader: () => isLeader,
     isServing: () => true,
     state: () => state as unknown as ReturnType<ConstructorParameters<typeof SpaceGate>[0]['state']>,
@@ -250,4 +251,18 @@ test('keeps the alarm while staged writes fill the quota', () => {
   [inUseBytes, stagedBytes, alarms] = [500, 495, [me]];
   gate().check();
   expect(proposed).toEqual([]);
+});
+
+test.each([
+  ['an embedded caller', { embedded: { isQueued: false } }, 'the disk is full'],
+  ['a client of the etcd API', {}, 'etcdserver: mvcc: database space exceeded'],
+])('a full disk rejects %s with its text', async (_caller, call, text) => {
+  hasHistory = false;
+  const error = Object.assign(new KvError('noSpace'), { message: 'the disk is full' });
+  const space = gate(true, { admits: () => false, measure: async () => {}, reject: () => error });
+  const failure = await new Promise((fail) => {
+    const write = new Write(call as WriteCall, InternalRaftRequest.create(), { fail } as Reply<unknown>, 10, () => {});
+    space.wait(write, clock.nowMs());
+  });
+  expect([failure, proposed]).toEqual([expect.objectContaining({ code: 'noSpace', message: text }), []]);
 });

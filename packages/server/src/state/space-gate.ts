@@ -277,6 +277,8 @@ export class SpaceGate {
     const isRetry = id !== undefined && id.attempt > 0;
     if (isRetry) id.isOverQuota = true;
     const diskError = this.#fitsDisk(write) ? undefined : this.#options.disk?.reject(write.cost);
-    write.resume(isRetry ? undefined : (diskError ?? new KvError('noSpace')));
+    // etcd's clients recognize an error by its exact text, so only embedded callers get the explanation.
+    const error = write.call?.embedded === undefined ? undefined : diskError;
+    write.resume(isRetry ? undefined : (error ?? new KvError('noSpace')));
   };
 }

@@ -14,7 +14,7 @@ import type { Runtime } from '../runtime.ts';
 import { CompactionHashes } from './compaction-hashes.ts';
 
 export interface StateMachineOptions {
-  readonly disk?: { readonly compactionRowsMax: number } | undefined;
+  readonly disk?: { readonly budget: { readonly compactionRowsMax: number } } | undefined;
   readonly config: MemberConfig;
   readonly runtime: Omit<Runtime, 'random' | 'disk' | 'backends' | 'peers'>;
   readonly memberId: MemberId;
@@ -69,7 +69,7 @@ export class StateMachine {
     const { clock, logger, meter, crash, checksum, onFatal } = runtime;
     // Open the lessor first, because the store attaches keys to leases as it loads.
     const leases = Lessor.open({ backend, clock, meter });
-    const commitRowsMax = (): number => options.disk?.compactionRowsMax ?? Number.POSITIVE_INFINITY;
+    const commitRowsMax = (): number => options.disk?.budget.compactionRowsMax ?? Number.POSITIVE_INFINITY;
     const compaction = { batchLimit: config.compactionBatchLimit, sleepMs: config.compactionSleepMs, commitRowsMax };
     const storeOptions = { backend, clock, logger, meter, crash, checksum, onFatal, leases, compaction };
     const store = await Store.open(storeOptions, options.knownIndex);

@@ -12,7 +12,7 @@ import type { LiveState } from './live-state.ts';
 
 export interface StoreDefragmenterOptions {
   readonly config: Pick<MemberConfig, 'embedded'>;
-  readonly disk: Pick<DiskLimit, 'workingBytes'> | undefined;
+  readonly disk: Pick<DiskLimit, 'budget'> | undefined;
   readonly runtime: Runtime;
   readonly live: LiveState;
 }
@@ -65,7 +65,7 @@ export class StoreDefragmenter {
     const { config, disk, runtime } = this.#options;
     const { clock, logger } = runtime;
     // Only a standalone member can slow down all writes to match its free space.
-    const reserveBytes = config.embedded === 'standalone' ? disk?.workingBytes : undefined;
+    const reserveBytes = config.embedded === 'standalone' ? disk?.budget.workingBytes : undefined;
     const startedMs = clock.nowMs();
     this.#inflight.set(++this.#running);
     try {

@@ -20,7 +20,10 @@ export class QueueCluster<Data> extends MiniCluster {
   /** While true, requests that need space are rejected. */
   isFull = false;
   requestBytesMax = 50_000;
-  usage: { dbSizeInUse: number; dbSizeLive?: number; dbSizeQuota: number } = { dbSizeInUse: 0, dbSizeQuota: 0 };
+  usage: { dbSizeInUse: number; dbSizeLive?: number; dbSizeQuota: number; dbSizeDiskLimit?: number } = {
+    dbSizeInUse: 0,
+    dbSizeQuota: 0,
+  };
   /** Returns a delay if the next transaction fails for its sender but commits that much later. */
   lateByMs: (isWrite: boolean) => number | undefined = () => undefined;
   onTxn: (request: Transaction) => void = () => {};
