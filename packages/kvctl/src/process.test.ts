@@ -31,7 +31,8 @@ describe('programs', () => {
   });
 
   test('reports an environment variable that exceeds the system limit', async () => {
-    const child = spawn(['sh'], { VALUE: 'x'.repeat(200_000) });
+    // Linux limits one variable to 32 pages, and macOS limits all of them together to 1 MiB.
+    const child = spawn(['sh'], { VALUE: 'x'.repeat(2_100_000) });
     expect(await child.ended).toEqual({ at: 'start', reason: 'E2BIG' });
     child.signal('SIGTERM');
   });

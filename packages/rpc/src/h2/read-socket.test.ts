@@ -5,6 +5,8 @@ import { PassThrough } from 'node:stream';
 import { afterEach, describe, expect, test } from 'vitest';
 import { readSocket } from './read-socket.ts';
 
+/** Elsewhere, the data goes through the stream. */
+const bypassesStream = process.platform === 'linux';
 const open: { close(): void }[] = [];
 afterEach(() => {
   for (const one of open.splice(0)) one.close();
@@ -51,8 +53,7 @@ describe.each(['accepted', 'dialled'] as const)('a socket that was %s', (side) =
     await read;
     expect(Buffer.concat(chunks).equals(Buffer.concat(sent))).toBe(true);
     expect(chunks.length).toBeGreaterThan(sent.length);
-    // The data bypassed the stream.
-    expect(reading.listenerCount('data')).toBe(0);
+    expect(reading.listenerCount('data')).toBe(bypassesStream ? 0 : 1);
   });
 
   test('delivers nothing while paused', async () => {
@@ -69,10 +70,11 @@ describe.each(['accepted', 'dialled'] as const)('a socket that was %s', (side) =
     reading.resume();
     writing.write(Buffer.alloc(1_000_000));
     await next();
-    const before = reading.bytesRead;
+    const before = reading.bytesRead - (bypassesStream ? 0 : reading.readableLength);
     for (let turn = 0; turn < 50; turn++) await new Promise(setImmediate);
     expect(chunks.length).toBe(1);
-    expect(reading.bytesRead).toBe(before);
+    // A paused stream fills its own buffer.
+    expect(reading.bytesRead).toBe(bypassesStream ? before : before + reading.readableLength);
     while (Buffer.concat(chunks).length < 1_000_000) {
       const more = next();
       reading.resume();
