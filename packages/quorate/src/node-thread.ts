@@ -1,6 +1,12 @@
 /** Starts the worker thread of a member on Node.js. */
 import { createRequire } from 'node:module';
-import { type DataDirReference, hasCode, isInspected, startWorkerThread } from '@quorate/runtime';
+import {
+  type DataDirReference,
+  hasCode,
+  isInspected,
+  startWorkerThread,
+  threadsShareDescriptors,
+} from '@quorate/runtime';
 import { StartError } from '@quorate/server';
 import type { StartThread, ThreadStartup } from './replicas/platform.ts';
 import type { Batch } from './replicas/thread/frames.ts';
@@ -16,12 +22,15 @@ export interface WorkerData {
 const missingEntry =
   "thread: true needs quorate's file dist/member-thread.js, which a bundle lacks; mark quorate as external in " +
   "the bundler (in Next.js, set serverExternalPackages: ['quorate']) and deploy it in node_modules, or remove the option";
+const denoAdvice =
+  'thread: true is not supported on Deno, whose workers do not share file descriptors; remove the option, or use Node.js';
 const heapAdvice = 'its heap is full; raise --max-old-space-size, which applies to each thread';
 
 const resolveEntry = (): string => createRequire(import.meta.url).resolve('#member-thread');
 
-/** Throws StartError if `findEntry` does not find the thread's entry file. */
+/** Throws StartError on Deno, or if `findEntry` does not find the thread's entry file. */
 export function prepareWorker(findEntry: () => string = resolveEntry): StartThread {
+  if (!threadsShareDescriptors()) throw new StartError(denoAdvice);
   let entry: string;
   try {
     entry = findEntry();

@@ -76,6 +76,16 @@ describe('startup', () => {
     expect(error).toMatchObject({ message: expect.stringContaining('mark quorate as external') });
   });
 
+  test('is rejected on Deno, where shared alone works', async () => {
+    vi.stubGlobal('Deno', {});
+    onTestFinished(() => void vi.unstubAllGlobals());
+    const options = { dataDir: newDirectory(), shared: true };
+    await using _owner = await open(options);
+    const error = await failureOf(open({ ...options, thread: true }));
+    expect(error).toBeInstanceOf(StartError);
+    expect(error).toMatchObject({ message: expect.stringContaining('thread: true is not supported on Deno') });
+  });
+
   test('rejects and releases the directory if the thread cannot load', async () => {
     const { dataDir, start } = await setUp('throw new Error("no lmdb");');
     await expect(start()).rejects.toThrow("cannot start the member's thread: no lmdb");

@@ -35,4 +35,4 @@ export { PromMeter } from './prometheus.ts';
 export { RelocatedDisk } from './relocated-disk.ts';
 export { SharedDataDir } from './shared-data-dir.ts';
 export { type ParentThread, parentThread } from './thread-port.ts';
-export { startWorkerThread, type WorkerThread } from './worker-thread.ts';
+export { startWorkerThread, threadsShareDescriptors, type WorkerThread } from './worker-thread.ts';

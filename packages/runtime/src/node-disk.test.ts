@@ -347,6 +347,12 @@ test('hashes the requested prefix, or the entire file if it is shorter', async (
   }
 });
 
+test('leaves hashing to the caller on Deno, whose threads cannot read the descriptor', async () => {
+  vi.stubGlobal('Deno', {});
+  onTestFinished(() => void vi.unstubAllGlobals());
+  expect((await create('f')).sha256).toBeUndefined();
+});
+
 test.skipIf(process.geteuid === undefined).each([
   ['root on ext4', 0, 0xef53, 6_000],
   ['another user on ext4', 1_000, 0xef53, 10],

@@ -24,7 +24,7 @@ import { type Disk, type DiskFile, invariant } from '@quorate/base';
 import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
 import { type FileCalls, nodeFileCalls } from './file-calls.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
-import { startWorkerThread } from './worker-thread.ts';
+import { startWorkerThread, threadsShareDescriptors } from './worker-thread.ts';
 
 /** The statfs(2) types of ext4, which reserves blocks for root, and of overlayfs, which usually runs on it. */
 const rootReserveTypes = [0xef53, 0x794c7630];
@@ -148,6 +148,7 @@ interface Descriptors {
 
 class NodeFile implements DiskFile {
   readonly path: string;
+  readonly sha256?: (length: number) => Promise<Buffer>;
   readonly #fd: number;
   readonly #commitFd: number | undefined;
   readonly #writesSync: boolean;
@@ -158,6 +159,7 @@ class NodeFile implements DiskFile {
 
   constructor(path: string, descriptors: Descriptors, calls: FileCalls, syncWrites: SyncWritePolicy) {
     this.path = path;
+    if (threadsShareDescriptors()) this.sha256 = (length) => sha256InThread(descriptors.fd, length);
     this.#fd = descriptors.fd;
     this.#commitFd = descriptors.commitFd;
     this.#writesSync = descriptors.writesSync;
@@ -210,10 +212,6 @@ class NodeFile implements DiskFile {
   async size(): Promise<number> {
     const { size } = await this.#calls.fstat(this.#fd);
     return size;
-  }
-
-  sha256(length: number): Promise<Buffer> {
-    return sha256InThread(this.#fd, length);
   }
 
   async close(): Promise<void> {

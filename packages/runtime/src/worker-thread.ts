@@ -44,6 +44,11 @@ const inheritedOption =
 /** Under Yarn's Plug'n'Play, no package can be found without these preloads. */
 const pnpPreload = /(?<=^|\s)(?:--require|-r|--(?:experimental-)?loader)[ =](?:"[^"]*\.pnp\.[^"]*"|\S*\.pnp\.\S*)/g;
 
+/** Whether a thread can use the file descriptors of its parent. Each of Deno's workers has its own. */
+export function threadsShareDescriptors(): boolean {
+  return !('Deno' in globalThis);
+}
+
 /** Throws if Node.js cannot create a thread. A program that fails to load is reported to `exited`. */
 export function startWorkerThread<Sent, Received>(options: WorkerThreadOptions<Received>): WorkerThread<Sent> {
   const { name, program, data, receive, exited } = options;

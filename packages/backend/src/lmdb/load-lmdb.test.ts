@@ -1,9 +1,14 @@
 import { expect, test } from 'vitest';
 import { loadError } from './load-lmdb.ts';
 
-test("reports the required glibc version when the system's is too old", () => {
+test.each([
+  ['libc.so.6', 'GLIBC_2.34'],
+  ['libc.so.6', 'GLIBC_2.33'],
+  ['libstdc++.so.6', 'GLIBCXX_3.4.29'],
+  ['libstdc++.so.6', 'CXXABI_1.3.13'],
+])('reports the required glibc version when %s lacks %s', (library, version) => {
   const linker = new Error(
-    "/lib/x86_64-linux-gnu/libc.so.6: version `GLIBC_2.34' not found (required by /app/node_modules/@lmdb/lmdb-linux-x64/node.napi.glibc.node)",
+    `/lib/x86_64-linux-gnu/${library}: version \`${version}' not found (required by /app/node_modules/@lmdb/lmdb-linux-x64/node.napi.glibc.node)`,
   );
   expect(loadError(linker)).toMatchObject({
     subject: 'data-dir',

@@ -9,6 +9,11 @@ import { messageOf } from './lmdb-error.ts';
 const bundled = /Dynamic require of |The "path" argument |No native build was found/;
 /** Matches the error of an intact lmdb whose package for this platform is missing. */
 const missingPlatform = /Cannot find module '(@lmdb\/[\w-]+)'/;
+/** Matches the dynamic linker's error, which names only the first missing version of glibc or libstdc++. */
+const oldSystem = /version `(?:GLIBC|GLIBCXX|CXXABI)_[\d.]+' not found/;
+const oldSystemAdvice =
+  'the lmdb library needs glibc 2.34 or newer and the libstdc++ of GCC 11 or newer, as in Debian 12, Ubuntu 22.04 and ' +
+  'RHEL 9; upgrade the system, or install a C++ compiler and run `npm rebuild lmdb --build-from-source`';
 
 /** Loads the lmdb engine. Rejects with a StorageError that explains what the system is missing. */
 export async function loadLmdb(): Promise<typeof import('./lmdb-backend.ts')> {
@@ -23,11 +28,9 @@ export async function loadLmdb(): Promise<typeof import('./lmdb-backend.ts')> {
 export function loadError(error: unknown): StorageError {
   // The remaining lines list the paths that were searched.
   const message = messageOf(error).split('\n', 1)[0]!;
-  const glibc = /GLIBC_([\d.]+)' not found/.exec(message)?.[1];
-  const reason =
-    glibc === undefined
-      ? `cannot load the lmdb library: ${message}${adviceFor(messageOf(error))}`
-      : `the lmdb library needs glibc ${glibc} or newer, and this system has an older one`;
+  const reason = oldSystem.test(message)
+    ? oldSystemAdvice
+    : `cannot load the lmdb library: ${message}${adviceFor(messageOf(error))}`;
   return new StorageError('data-dir', 'open', reason, {}, error);
 }
 

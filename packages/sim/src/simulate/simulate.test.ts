@@ -57,6 +57,12 @@ describe('virtual time', () => {
     expect(await simulate(options)).toMatchObject({ seeds: 1 });
   });
 
+  test('rejects on Bun without blaming a seed', async () => {
+    restores.push(() => vi.unstubAllGlobals());
+    vi.stubGlobal('Bun', {});
+    await expect(simulate({ ...calm, run: () => {} })).rejects.toThrow(/^simulate is not supported on Bun/);
+  });
+
   test('rejects while only nextTick is fake, which would stall the scheduler', async () => {
     // Vitest cannot fake nextTick in a child process, so the real one gets the mark of a fake.
     restores.push(() => Reflect.deleteProperty(process.nextTick, 'clock'));

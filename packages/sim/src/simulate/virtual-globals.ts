@@ -31,8 +31,10 @@ const mockable = (): Record<string, object> => ({
 });
 const unmocked = mockable();
 
-/** Throws if a test runner's fake timers have replaced a global that cannot be virtualized again. */
+/** Throws on Bun, or if fake timers have replaced a global that cannot be virtualized again. */
 export function checkGlobals(): void {
+  if ('Bun' in globalThis)
+    throw new Error('simulate is not supported on Bun, which lacks the promise hooks of node:v8; use Node.js');
   const hasRealIntl = Object.getOwnPropertyDescriptor(Intl.DateTimeFormat.prototype, 'format')?.get !== undefined;
   // The scheduler depends on nextTick. The fakes of Jest, Vitest and Sinon refer to their clock.
   if (hasRealIntl && !('clock' in nodeProcess.nextTick)) return;
