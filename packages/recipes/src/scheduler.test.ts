@@ -113,6 +113,22 @@ describe('an overdue run', () => {
     expect([await overdueMs(), problems]).toEqual([0, []]);
   });
 
+  test.each([
+    ['is not reported if the host slept during a run that then finishes', 1.1 * minuteMs, []],
+    ['is reported five minutes after a sleep if the run still hangs', 60 * minuteMs, [overdue]],
+  ])('%s', async (_, runMs, expected) => {
+    const { cluster, clock, wall, problems, start } = setUp();
+    let runCount = 0;
+    start({ cron: everyMinute }, () => ++runCount === 1 && cluster.sleep(runMs));
+    await clock.run(0.6 * minuteMs);
+    wall.offsetMs += 8 * 60 * minuteMs;
+    await clock.run(1.1 * minuteMs);
+    expect(problems).toEqual([]);
+    wall.offsetMs += 5 * minuteMs;
+    await clock.run(2_000);
+    expect(problems).toEqual(expected);
+  });
+
   test('is not reported if it starts immediately after a downtime', async () => {
     const { cluster, clock, wall, problems, start } = setUp();
     const before = start({ cron: everyMinute });

@@ -30,6 +30,8 @@ const pollMs = 1_000;
 const conflictRetriesMax = 20;
 /** The threshold of the alert `ScheduleFailing`. Runs often overlap the next time by less. */
 const overdueMaxMs = 5 * 60_000;
+/** A longer gap between two checks means that the host slept, or that the store was unavailable. */
+const checkGapMaxMs = 10 * 60_000;
 const overdueMessage =
   'a run is more than five minutes overdue, because an earlier run has not finished or no handler is free';
 const timeoutAdvice = '; set attemptTimeoutMs if the handler can hang';
@@ -41,6 +43,9 @@ export class RunDispatcher {
   readonly #key: string;
   /** Since when this process has found the unfinished run ready to start. */
   #readySinceMs: number | undefined;
+  /** When this process last checked for an overdue run, and when those checks last resumed after a gap. */
+  #checkedMs: number | undefined;
+  #resumedMs = Number.NEGATIVE_INFINITY;
 
   constructor(context: ScheduleContext, participant: Participant) {
     this.#context = context;
@@ -118,8 +123,12 @@ export class RunDispatcher {
   /** If no run is unfinished, the overdue one is enqueued next, or that error is the problem. */
   #reportIfOverdue(state: ScheduleState): void {
     const { problems, hasTimeout } = this.#context;
+    const { unfinished, nowMs } = state;
+    // The handler is not to blame for time in which it could not run.
+    if (Math.abs(nowMs - (this.#checkedMs ?? nowMs)) > checkGapMaxMs) this.#resumedMs = nowMs;
+    this.#checkedMs = nowMs;
     if (this.#overdueMs(state) <= overdueMaxMs) problems.clear('overdue');
-    else if (state.unfinished !== undefined)
+    else if (unfinished !== undefined && nowMs - this.#resumedMs > overdueMaxMs)
       problems.report('overdue', new Error(overdueMessage + (hasTimeout ? '' : timeoutAdvice)));
   }
 
