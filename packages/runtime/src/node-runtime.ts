@@ -3,7 +3,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { lmdbBackendFactory } from '@quorate/backend';
 import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
-import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
+import { inheritOwner, nodeClock, type PinnedDirectory, processDiskReads } from '@quorate/base/node';
 import {
   type MemberMemory,
   type PeerTransport,
@@ -69,6 +69,7 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     // Hide lock files at the default location too: an earlier run may have used it as `--wal-dir`
     // and crashed.
     disk: new RelocatedDisk(diskOf(dataDir), walDirectory, walDir && diskOf(walDir)),
+    countDiskReads: processDiskReads,
     backends: lmdbBackendFactory({
       directory: dataDir.pinned,
       clock: nodeClock,

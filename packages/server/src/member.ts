@@ -311,6 +311,7 @@ export class Member implements MemberServices {
       state: () => live.current,
       intervalMs: config.scrubIntervalMs,
       bytesPerSecond: config.scrubBytesPerSecond,
+      countDiskReads: runtime.countDiskReads,
       onFatal: runtime.onFatal,
     });
     this.#corruptionMonitor = new CorruptionMonitor(layers);

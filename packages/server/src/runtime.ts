@@ -81,6 +81,8 @@ export interface Runtime {
   readonly disk: Disk;
   /** Whether the free space of {@link disk} limits the store, like a lower quota. Default: false. */
   readonly limitsToDisk?: boolean | undefined;
+  /** Returns a number that grows when the process reads from disk. Default: slow reads count as disk reads. */
+  readonly countDiskReads?: (() => number) | undefined;
   /** Opens backends relative to the member's directory. The store is `db`. */
   readonly backends: BackendFactory;
   readonly peers: PeerTransport;

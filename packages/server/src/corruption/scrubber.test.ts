@@ -13,6 +13,7 @@ function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly inte
   const clock = new ManualClock();
   const log: string[] = [];
   const live: { state: StateMachine | undefined } = { state: undefined };
+  const disk = { reads: 0 };
   const startedMs = clock.nowMs();
   function* reading(): Generator<ScrubSlice> {
     for (const slice of slices()) {
@@ -33,13 +34,14 @@ function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly inte
     state: () => live.state,
     intervalMs: options.intervalMs ?? 1_000,
     bytesPerSecond: 1_000_000,
+    countDiskReads: () => disk.reads,
     onFatal: (error) => void log.push(`fatal: ${String(error)}`),
   });
   scrubber.start();
   const run = (ms: number): void => {
     for (let i = 0; i < ms; i++) clock.advance(1);
   };
-  return { clock, run, log, live, stateOf, scrubber };
+  return { clock, disk, run, log, live, stateOf, scrubber };
 }
 
 const slice = (rows: number, sizeBytes: number): ScrubSlice => ({ rows, sizeBytes });
@@ -62,13 +64,26 @@ test('charges a fixed cost per row, so tiny rows are rate-limited too', () => {
   expect(log.slice(0, 2)).toEqual(['1000 rows at 1000', '1 rows at 1512']);
 });
 
-test('prefetches the remaining slices after one had to wait for the disk', async () => {
-  const before = (from: string): ScrubSlice => ({
-    ...slice(1, 99_488),
-    next: () => [{ from, rowsMax: 1, sizeBytes: 1 }],
-  });
+const before = (from: string): ScrubSlice => ({
+  ...slice(1, 99_488),
+  next: () => [{ from, rowsMax: 1, sizeBytes: 1 }],
+});
+
+test('does not prefetch after a slow slice that read nothing from disk', async () => {
   const { clock, log } = scrubberOf(function* () {
     yield before('b');
+    clock.skip(20);
+    yield before('c');
+    yield before('d');
+  });
+  await clock.run(1_400);
+  expect(log).toEqual(['1 rows at 1000', '1 rows at 1120', '1 rows at 1220', 'background scrub found no corruption']);
+});
+
+test('prefetches the remaining slices after one had to wait for the disk', async () => {
+  const { clock, disk, log } = scrubberOf(function* () {
+    yield before('b');
+    disk.reads++;
     clock.skip(20);
     yield before('c');
     yield before('d');

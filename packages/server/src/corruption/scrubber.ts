@@ -14,7 +14,10 @@ import type { StateMachine } from '../state/state-machine.ts';
  * rows.
  */
 const rowCostBytes = 512;
-/** A slower slice must have waited for the disk, so the store is not fully in the page cache. */
+/**
+ * A slower slice that read from disk shows that the store is not fully in the page cache. Time alone
+ * does not: compilation, garbage collection or a busy host delays some slice of almost every pass.
+ */
 const coldSliceMs = 4;
 
 interface Pass {
@@ -35,6 +38,8 @@ export interface ScrubberOptions {
   readonly intervalMs: number;
   /** Maximum read rate (`--scrub-rate-bytes`). */
   readonly bytesPerSecond: number;
+  /** Returns a number that grows with each disk read. Without it, every slow slice counts as one. */
+  readonly countDiskReads?: (() => number) | undefined;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -107,7 +112,7 @@ export class Scrubber {
 
   /** Returns undefined at the end of a pass, or if the store was replaced during the pass. */
   #nextSlice(): ScrubSlice | undefined {
-    const { clock, logger, state } = this.#options;
+    const { clock, logger, state, countDiskReads } = this.#options;
     const live = state();
     if (live === undefined) {
       this.#pass = undefined;
@@ -115,9 +120,11 @@ export class Scrubber {
     }
     this.#pass ??= { state: live, slices: live.store.scrub(), startedMs: clock.nowMs(), isCold: false };
     const pass = this.#pass;
+    const diskReads = countDiskReads?.();
     const beganMs = clock.nowMs();
     const next = pass.state === live ? pass.slices.next() : undefined;
-    pass.isCold ||= clock.nowMs() - beganMs > coldSliceMs;
+    if (clock.nowMs() - beganMs > coldSliceMs)
+      pass.isCold ||= diskReads === undefined || countDiskReads?.() !== diskReads;
     if (next?.done === false) return next.value;
     this.#pass = undefined;
     if (next === undefined) return undefined;

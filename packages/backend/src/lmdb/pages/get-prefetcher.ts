@@ -3,8 +3,8 @@
  * read about 128 KiB around each of them. That costs a few system calls, so it is done only while
  * the process reads from disk. See docs/internals/slow-disks.md for the invariants.
  */
-import { resourceUsage } from 'node:process';
 import { type Key, microtask } from '@quorate/base';
+import { processDiskReads } from '@quorate/base/node';
 import { storedRowKey } from './page.ts';
 import type { ReadAt } from './read-at.ts';
 import { RowFinder } from './row-finder.ts';
@@ -84,10 +84,4 @@ function isNextRow(key: Key, previous: Key): boolean {
   const isIncrementAt = (at: number): boolean =>
     key.charCodeAt(at) === previous.charCodeAt(at) + 1 && key.startsWith(previous.slice(0, at));
   return isIncrementAt(subRevisionEnd) || (isIncrementAt(mainRevisionEnd) && key.charCodeAt(subRevisionEnd) === 0);
-}
-
-/** Returns a number that grows when this process reads from disk. Some file systems count only the page faults. */
-function processDiskReads(): number {
-  const { fsRead, majorPageFault } = resourceUsage();
-  return fsRead + majorPageFault;
 }
