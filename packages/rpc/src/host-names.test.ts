@@ -1,5 +1,5 @@
 import { ManualClock } from '@quorate/base/testing';
-import { describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { HostNames, type NameSources } from './host-names.ts';
 import { addressesInHosts, candidateNames, readResolverFile, sortAddresses } from './name-files.ts';
 
@@ -39,6 +39,18 @@ function names(
 }
 
 describe('hostname resolution', () => {
+  const { platform } = process;
+  const setPlatform = (value: NodeJS.Platform): void => void Object.defineProperty(process, 'platform', { value });
+  beforeEach(() => setPlatform('linux'));
+  afterEach(() => setPlatform(platform));
+
+  test('uses only the system resolver on macOS', async () => {
+    setPlatform('darwin');
+    const { asked, found } = names({});
+    expect(await found.addresses('printer.local')).toEqual([{ address: '10.0.0.9', family: 4 }]);
+    expect(asked).toEqual([]);
+  });
+
   test('uses /etc/hosts without querying DNS', async () => {
     const { asked, found } = names({});
     expect((await found.addresses('kvm1')).map(({ address }) => address)).toEqual(['10.0.0.7', 'fd00::7']);

@@ -101,7 +101,8 @@ test('meters are independent of each other', async () => {
 
 test('includes process metrics when enabled', async () => {
   const text = await new PromMeter({ processMetrics: true }).text();
-  for (const name of ['process_resident_memory_bytes', 'process_open_fds', 'process_cpu_seconds_total']) {
+  const linuxOnly = process.platform === 'linux' ? ['process_open_fds'] : [];
+  for (const name of ['process_resident_memory_bytes', 'process_cpu_seconds_total', ...linuxOnly]) {
     expect(text).toMatch(new RegExp(`^${name} \\d`, 'm'));
   }
 });

@@ -6,7 +6,7 @@ import type { Backend } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 import { HurriedClock } from '../testing/hurried-clock.ts';
 import { quietFactory } from '../testing/quiet-factory.ts';
-import { parseMeta } from './pages/meta.ts';
+import { metaBytes, parseMeta } from './pages/meta.ts';
 
 /** lmdb uses the system's page size, so `scaled` converts sizes that are given for pages of 4 KiB. */
 async function openStore(): Promise<{ backend: Backend; scaled: (bytes: number) => number }> {
@@ -16,7 +16,8 @@ async function openStore(): Promise<{ backend: Backend; scaled: (bytes: number) 
     await backend.close();
     await rm(directory, { recursive: true });
   });
-  const { pageSize } = parseMeta(await readFile(join(directory, 'db')), 0)!;
+  const file = await readFile(join(directory, 'db'));
+  const { pageSize } = parseMeta(file.subarray(0, metaBytes), 0)!;
   return { backend, scaled: (bytes) => (bytes * pageSize) / 4096 };
 }
 
