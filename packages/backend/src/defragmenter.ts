@@ -35,7 +35,7 @@ export interface Copies {
   /** Called before each batch. Throws StorageError if less than `bytes` is free. */
   checkFreeSpace?(bytes: number): Promise<void>;
   /**
-   * Durably renames `copy` over the store, which stays open. Resolves with a function that frees
+   * Durably renames `copy` over the store, which stays open if it is in use. Resolves with a function that frees
    * the old file's space, to be called once the old store is closed.
    */
   install(copy: Engine): Promise<() => Promise<void>>;
@@ -130,15 +130,16 @@ export class Defragmenter implements RunningCopy {
     try {
       crash.hit('defragBeforeCopy');
       isComplete = await this.#copyTo(copy, source, clock, () => keptBytes(1)).catch(throwCopyError);
-      if (isComplete) await this.#install(copy);
+      if (!isComplete) return undefined;
+      const freedBytes = source.sizeInUseBytes() - copy.sizeInUseBytes();
+      const result = { sizeBytesBefore, sizeBytes: copy.sizeBytes(), freedBytes, rows: copy.rowCount() };
+      await this.#install(copy);
+      return result;
     } finally {
       this.#copying = undefined;
       if (!isComplete) await copies.discard(copy);
       this.#host.releaseCommits();
     }
-    if (!isComplete) return undefined;
-    const freedBytes = source.sizeInUseBytes() - copy.sizeInUseBytes();
-    return { sizeBytesBefore, sizeBytes: copy.sizeBytes(), freedBytes, rows: copy.rowCount() };
   }
 
   /** Copies the store. Resolves with true once `copy` equals `source` and commits are paused. */

@@ -1,5 +1,5 @@
 import { kvService, maintenanceService, ResponseHeader, Status } from '@quorate/proto';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { noSpaceHint } from './no-space-hint.ts';
 import { FakeCluster } from './testing/fake-io.ts';
 
@@ -27,6 +27,15 @@ test('quotes a data directory, and defragments only that store', () => {
   const hint = noSpaceHint({ dataDir: "ada's data" });
   expect(hint).toContain(String.raw`  kvctl --data-dir='ada'\''s data' alarm disarm`);
   expect(hint).toContain("data' defrag\n");
+});
+
+test('on Windows, says that the store must be stopped for defragmentation', () => {
+  const platform = vi.spyOn(process, 'platform', 'get').mockReturnValue('win32');
+  onTestFinished(() => platform.mockRestore());
+  expect(noSpaceHint({ dataDir: 'data' })).toContain(
+    '  kvctl defrag --data-dir "data"    # while the application is stopped\n',
+  );
+  expect(noSpaceHint({})).toContain('stop it and run: kvctl defrag --data-dir');
 });
 
 test('names the user without any secret', () => {

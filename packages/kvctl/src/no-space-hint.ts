@@ -1,4 +1,5 @@
 /** The commands that make a full store writable again. */
+import { platform } from 'node:os';
 import { flagName } from '@quorate/base';
 import { type Globals, globalFlags, variableOf } from './globals.ts';
 import type { Io } from './io.ts';
@@ -22,7 +23,6 @@ const fields = [
 /** Returns the hint for a full store. Its commands address `target`, and look up the revision if it is unknown. */
 export function noSpaceHint(target: Partial<Globals>, env: Io['env'] = {}, revision?: number): ByteString {
   const kvctl = commandOf(target, env);
-  const defrag = target.dataDir ? 'defrag' : 'defrag --cluster';
   const remedy = target.dataDir
     ? 'tuning.quotaBackendBytes.'
     : '--quota-backend-bytes on the members.\nTo compact automatically, start kvd with --auto-compaction-on-nospace.';
@@ -30,10 +30,19 @@ export function noSpaceHint(target: Partial<Globals>, env: Io['env'] = {}, revis
     revision === undefined ? `  ${kvctl} get anything -w json              # note "revision" in the header\n` : '';
   return `Hint: the store has reached its quota. To discard its history and resume writes, run:
 ${lookup}  ${kvctl} compaction ${revision ?? '<revision>'} --physical
-  ${kvctl} ${defrag}
+  ${defragmentStep(kvctl, target)}
   ${kvctl} alarm disarm
 If it is still full, delete keys and repeat, or raise ${remedy}
 `;
+}
+
+/** A member on Windows can be defragmented only while it is stopped. One behind an endpoint may run elsewhere. */
+function defragmentStep(kvctl: ByteString, { dataDir }: Partial<Globals>): ByteString {
+  const online = `${kvctl} ${dataDir ? 'defrag' : 'defrag --cluster'}`;
+  if (platform() !== 'win32') return online;
+  return dataDir
+    ? `kvctl defrag --data-dir "${dataDir}"    # while the application is stopped`
+    : `${online}    # for a member on Windows, stop it and run: kvctl defrag --data-dir <directory>`;
 }
 
 /** A flag is rejected if its variable is set, and the variable may have been set for only one command. */

@@ -1,7 +1,7 @@
 import { chown, mkdir, mkdtemp, readdir, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { buckets, lmdbBackendFactory } from '@quorate/backend';
+import { buckets, defragmentClosedStore, lmdbBackendFactory } from '@quorate/backend';
 import { noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -43,6 +43,31 @@ test('offline defragmentation shrinks the store and preserves its rows and file 
   expect(again.range(buckets.key, { from: '' })).toEqual(rows);
   await again.close();
 });
+
+test.each(['defragAfterCopy', 'defragBeforeRename', 'defragAfterRename'])(
+  'a failure at %s leaves a complete store',
+  async (point) => {
+    const store = await openStore();
+    for (let i = 0; i < 100; i++) store.put(buckets.key, String(i), Buffer.alloc(300, i));
+    const rows = store.range(buckets.key, { from: '' });
+    await store.close();
+    const hit = (name: string): void => {
+      if (name === point) throw new Error('crashed');
+    };
+    const options = {
+      directory: dataDir,
+      clock: nodeClock,
+      logger,
+      meter: silentMeter,
+      crash: { ...noCrashPoints, hit },
+    };
+    await expect(defragmentClosedStore(options, 'db', nodeClock)).rejects.toThrow('crashed');
+    const again = await openStore();
+    expect(again.range(buckets.key, { from: '' })).toEqual(rows);
+    expect((await readdir(dataDir)).sort()).toEqual(['db', 'db-lock']);
+    await again.close();
+  },
+);
 
 test('rejects a missing directory, a missing store and a running member, without creating files', async () => {
   await expect(defragmentDataDir({ dataDir, logger })).rejects.toThrow('the directory does not exist');

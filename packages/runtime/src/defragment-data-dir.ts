@@ -1,7 +1,7 @@
 /** Implements `kvctl defrag --data-dir`, which defragments the store of a stopped member. */
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Defragmentation, lmdbBackendFactory } from '@quorate/backend';
+import { type Defragmentation, defragmentClosedStore, lmdbBackendFactory } from '@quorate/backend';
 import { type Clock, type Logger, noCrashPoints, StorageError, silentMeter } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import { chownAll } from './chown.ts';
@@ -31,22 +31,14 @@ const eagerClock: Clock = {
 export async function defragmentDataDir({ dataDir, logger }: DefragmentDataDirOptions): Promise<Defragmentation> {
   const owned = await acquireExistingDataDir(dataDir, nodeClock);
   try {
-    const backends = lmdbBackendFactory({
-      directory: owned.pinned,
-      clock: nodeClock,
-      logger,
-      meter: silentMeter,
-      crash: noCrashPoints,
-    });
-    if (!(await backends.exists(storeName))) {
+    const options = { directory: owned.pinned, clock: nodeClock, logger, meter: silentMeter, crash: noCrashPoints };
+    if (!(await lmdbBackendFactory(options).exists(storeName))) {
       throw new StorageError('data-dir', 'open', 'the directory contains no store', { path: owned.path });
     }
     const owner = await owned.pinned.use((root) => stat(join(root, storeName)));
-    const backend = await backends.open(storeName);
     try {
-      return (await backend.defragment(eagerClock))!;
+      return await defragmentClosedStore(options, storeName, eagerClock);
     } finally {
-      await backend.close();
       await owned.pinned.use((root) => chownAll(owner, [join(root, storeName), join(root, `${storeName}-lock`)]));
     }
   } finally {

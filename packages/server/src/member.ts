@@ -729,7 +729,8 @@ function startAutoCompaction(layers: Layers, kv: KvServer): () => void {
 function watchSpace(layers: Layers, quota: SpaceLimit, defragmenter: AutoDefragmenter): SpaceWatch {
   const { config, runtime, consensus, live } = layers;
   const { meter, spaceNotices } = runtime;
-  const { logger, advice } = spaceNotices ?? { logger: runtime.logger, advice: kvdAdvice };
+  const { logger, advice: usual } = spaceNotices ?? { logger: runtime.logger, advice: kvdAdvice };
+  const advice = { ...usual, defragment: runtime.backends.defragmentAdvice ?? usual.defragment };
   const watch = new SpaceWatch({ quota, logger, meter, advice, compactsOnNoSpace: config.compactOnNoSpace });
   consensus.onTick(() => {
     if (!live.isServing) return;

@@ -1,14 +1,15 @@
 /**
- * Creates and installs the defragmentation copies of an lmdb store. The copy can be renamed over an
- * open store: lmdb keeps using the unlinked files, and their space is freed on the last close.
+ * Creates and installs the defragmentation copies of an lmdb store. Except on Windows, the copy can
+ * be renamed over an open store: lmdb keeps using the unlinked files, and their space is freed on
+ * the last close.
  */
 import { open } from 'node:fs/promises';
-import { platform } from 'node:os';
 import { type CrashPoints, invariant, StorageError } from '@quorate/base';
 import { CopyCrashPoints } from '../copy-crash-points.ts';
 import type { Copies } from '../defragmenter.ts';
 import type { Engine } from '../engine.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
+import { offlineDefragmentAdvice } from './platform.ts';
 import { attempt, freeBytesAt, removeStore, renameStore, type StoreDirectory } from './store-files.ts';
 
 export interface LmdbCopiesOptions {
@@ -20,6 +21,8 @@ export interface LmdbCopiesOptions {
   /** Creates an empty store. */
   readonly openEngine: (path: string, crash: CrashPoints) => Promise<LmdbEngine>;
   readonly onInstalled: (copy: LmdbEngine) => void;
+  /** Closes a store that is not in use. If set, it and the copy are closed before the rename. */
+  readonly closeStore?: (() => Promise<void>) | undefined;
   /** Returns the free space on the disk that holds `path`. Defaults to statfs. */
   readonly freeBytes?: ((path: string) => Promise<number>) | undefined;
 }
@@ -37,11 +40,10 @@ export class LmdbCopies implements Copies {
   }
 
   async #create(bytes: number): Promise<Engine> {
-    const { path, copyPath, crash, openEngine } = this.#options;
-    if (platform() === 'win32') {
-      const reason = 'Windows cannot replace an open file; save a backup and restore it instead';
-      throw new StorageError('backend', 'rename', reason, { path });
-    }
+    const { path, copyPath, crash, openEngine, directory, closeStore } = this.#options;
+    const advice = offlineDefragmentAdvice(directory.path);
+    if (advice !== undefined && closeStore === undefined)
+      throw new StorageError('backend', 'rename', `Windows cannot replace an open file; ${advice}`, { path });
     await this.#assertFreeSpace(bytes);
     await removeStore(copyPath);
     const points = new CopyCrashPoints(crash);
@@ -70,10 +72,15 @@ export class LmdbCopies implements Copies {
   }
 
   async #install(copy: Engine): Promise<() => Promise<void>> {
-    const { path, copyPath, onInstalled } = this.#options;
+    const { path, copyPath, onInstalled, closeStore } = this.#options;
     const made = this.#copy;
     invariant(made !== undefined && made.engine === copy, 'unknown defragmentation copy');
     this.#copy = undefined;
+    if (closeStore !== undefined) {
+      await Promise.all([closeStore(), copy.close()]);
+      await renameStore(copyPath, path);
+      return () => Promise.resolve();
+    }
     // The last close of the old file frees its space, which is slow. Hold a handle so that this
     // happens in the thread pool.
     const old = await attempt('open', path, () => open(path, 'r'));

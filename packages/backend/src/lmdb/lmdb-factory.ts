@@ -23,18 +23,19 @@ import {
   StorageError,
 } from '@quorate/base';
 import { inheritOwner, type PinnedDirectory } from '@quorate/base/node';
-import type { Backend, BackendFactory, OpenScan } from '../backend.ts';
+import type { Backend, BackendFactory, Defragmentation, OpenScan } from '../backend.ts';
 import { BufferedBackend } from '../buffered-backend.ts';
+import { Defragmenter } from '../defragmenter.ts';
 import { format, formatBucket, formatKey, isReadableFormat } from '../format.ts';
 import { ChangeSet } from '../write-buffer.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
-import { LmdbCopies } from './lmdb-copies.ts';
+import { LmdbCopies, type LmdbCopiesOptions } from './lmdb-copies.ts';
 import { loadLmdb } from './load-lmdb.ts';
 import { prepareLockFile } from './lock-file.ts';
 import { mapSizeFor } from './map-size.ts';
 import { checkDataFile, prepareDataFile } from './pages/check-file.ts';
 import type { ReadCall } from './pages/page-reader.ts';
-import { assertSupportedPlatform } from './platform.ts';
+import { assertSupportedPlatform, offlineDefragmentAdvice } from './platform.ts';
 import { PoolMonitor } from './pool-monitor.ts';
 import {
   attempt,
@@ -83,7 +84,21 @@ export function lmdbBackendFactory(options: LmdbFactoryOptions): BackendFactory 
   return new LmdbBackendFactory(options);
 }
 
+/**
+ * Defragments a store that no process has open, and leaves it closed. Unlike
+ * {@link Backend.defragment}, whose errors it shares, it also works on Windows. `pacing` times the
+ * pauses between batches.
+ */
+export function defragmentClosedStore(
+  options: LmdbFactoryOptions,
+  name: string,
+  pacing: Clock,
+): Promise<Defragmentation> {
+  return new LmdbBackendFactory(options).defragmentClosed(name, pacing);
+}
+
 class LmdbBackendFactory implements BackendFactory {
+  readonly defragmentAdvice: string | undefined;
   readonly #options: LmdbFactoryOptions;
   readonly #unmonitored: StoreDirectory;
   readonly #directory: StoreDirectory;
@@ -102,6 +117,7 @@ class LmdbBackendFactory implements BackendFactory {
     this.#pool = new PoolMonitor(clock, notices);
     this.#unmonitored = typeof directory === 'string' ? unpinned(directory) : directory;
     this.#directory = monitored(this.#unmonitored, this.#pool);
+    this.defragmentAdvice = offlineDefragmentAdvice(this.#directory.path);
     this.#commitSeconds = meter.histogram(
       {
         name: 'etcd_disk_backend_commit_duration_seconds',
@@ -171,8 +187,35 @@ class LmdbBackendFactory implements BackendFactory {
     });
   }
 
-  async #openAt(name: string, path: string, reading: OpenScan): Promise<Backend> {
-    const { clock, logger, crash } = this.#options;
+  defragmentClosed(name: string, pacing: Clock): Promise<Defragmentation> {
+    assertSupportedPlatform();
+    const { crash } = this.#options;
+    return this.#unmonitored.use(async (root) => {
+      const path = storePath(root, name);
+      const engine = await this.#openEngine(name, path, {});
+      let closing: Promise<void> | undefined;
+      const closeStore = (): Promise<void> => {
+        closing ??= engine.close();
+        return closing;
+      };
+      // Nothing else reads or commits.
+      const nothing = (): void => {};
+      const defragmenter = new Defragmenter({
+        copies: this.#copiesOf(path, () => engine, { onInstalled: nothing, closeStore }),
+        crash,
+        engine: () => engine,
+        hasOpenViews: () => false,
+        holdCommits: () => Promise.resolve(),
+        releaseCommits: nothing,
+        swap: nothing,
+        fail: nothing,
+      });
+      return (await defragmenter.run(pacing, 'foreground', {}).finally(closeStore))!;
+    });
+  }
+
+  async #openEngine(name: string, path: string, reading: OpenScan): Promise<LmdbEngine> {
+    const { crash } = this.#options;
     const exists = await fileExists(path);
     // Verify first, so that nothing in the directory is modified if the store is rejected.
     if (exists) await this.#check(name, path, reading);
@@ -192,18 +235,18 @@ class LmdbBackendFactory implements BackendFactory {
     }
     // A previous process's commits may still be only in the page cache.
     await syncPath(path);
+    return engine;
+  }
+
+  async #openAt(name: string, path: string, reading: OpenScan): Promise<Backend> {
+    const { clock, logger, crash } = this.#options;
+    const engine = await this.#openEngine(name, path, reading);
     const isMetered = name === (this.#options.meteredName ?? 'db');
     if (isMetered) this.#metered = engine;
     const sizes = { sizeBytes: engine.sizeBytes(), sizeInUseBytes: engine.sizeInUseBytes() };
     logger.info('opened backend', { path: this.#displayPath(path), ...sizes });
     let live = engine;
-    const copies = new LmdbCopies({
-      directory: this.#directory,
-      path,
-      copyPath: path + copySuffix,
-      crash,
-      freeBytes: this.#options.freeBytes,
-      openEngine: (at, points) => this.#newEngine(at, points, live),
+    const copies = this.#copiesOf(path, () => live, {
       onInstalled: (copy) => {
         live = copy;
         if (isMetered) this.#metered = copy;
@@ -218,6 +261,23 @@ class LmdbBackendFactory implements BackendFactory {
       pool: this.#pool,
       freeBytes: () => this.#directory.use(() => (this.#options.freeBytes ?? freeBytesAt)(path)),
       onClosed: () => this.#open.delete(name),
+    });
+  }
+
+  #copiesOf(
+    path: string,
+    live: () => LmdbEngine,
+    hooks: Pick<LmdbCopiesOptions, 'onInstalled' | 'closeStore'>,
+  ): LmdbCopies {
+    const { crash, freeBytes } = this.#options;
+    return new LmdbCopies({
+      ...hooks,
+      directory: this.#directory,
+      path,
+      copyPath: path + copySuffix,
+      crash,
+      freeBytes,
+      openEngine: (at, points) => this.#newEngine(at, points, live()),
     });
   }
 

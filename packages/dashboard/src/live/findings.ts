@@ -171,7 +171,7 @@ function freeSpaceSteps(snapshot: Snapshot): readonly Step[] {
       action: 'compact',
     },
     {
-      text: 'If the database is still nearly full, defragment it. Partly empty pages count against the quota.',
+      text: 'If the database is still nearly full, defragment it. Partly empty pages count against the quota. On Windows, stop each member and pass --data-dir instead of --cluster.',
       command: 'kvctl defrag --cluster',
     },
   ];

@@ -3,7 +3,7 @@
  * the same data, so their disks fill up at almost the same time.
  */
 import { stat, statfs } from 'node:fs/promises';
-import { mayHavePrinted } from '@quorate/backend';
+import { mayHavePrinted, offlineDefragmentAdvice } from '@quorate/backend';
 import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
 
 const pollIntervalMs = 1_000;
@@ -87,20 +87,25 @@ export class DiskSpace {
   }
 
   async #check(path: string): Promise<{ freeBytes: number; problem: Problem | undefined } | undefined> {
-    const { meter, problems, sizes } = this.#options;
+    const { directories, meter, problems, sizes } = this.#options;
     const capacity = await capacityOf(path);
     if (capacity === undefined) return undefined;
     const labels = { path };
     meter.gauge({ name: 'quorate_disk_free_bytes', help: 'Free space of the disk.', labels }).set(capacity.freeBytes);
     meter.gauge({ name: 'quorate_disk_size_bytes', help: 'Size of the disk.', labels }).set(capacity.sizeBytes);
-    const problem = spaceProblem(path, capacity, sizes());
+    const problem = spaceProblem(path, capacity, sizes(), offlineDefragmentAdvice(directories[0]!));
     problems.report(`disk space of ${path}`, problem);
     return { freeBytes: capacity.freeBytes, problem };
   }
 }
 
 /** Returns the problem with a disk's free space, or undefined if there is enough. */
-export function spaceProblem(path: string, capacity: DiskCapacity, sizes: MemberSizes): Problem | undefined {
+export function spaceProblem(
+  path: string,
+  capacity: DiskCapacity,
+  sizes: MemberSizes,
+  defragment = 'kvctl defrag',
+): Problem | undefined {
   const { freeBytes, sizeBytes } = capacity;
   const { segmentBytes, storeBytes, storeInUseBytes } = sizes;
   const free = `${Math.floor((100 * freeBytes) / sizeBytes)} %`;
@@ -108,7 +113,7 @@ export function spaceProblem(path: string, capacity: DiskCapacity, sizes: Member
   const copyBytes = storeInUseBytes + reserveBytes;
   // Defragmentation needs space for a copy of the live data, and frees the rest.
   const canShrink = freeBytes > copyBytes && storeBytes - storeInUseBytes > freeBytes;
-  const facts = { path, free, freeBytes, sizeBytes, ...(canShrink && { run: 'kvctl defrag' }) };
+  const facts = { path, free, freeBytes, sizeBytes, ...(canShrink && { run: defragment }) };
   if (freeBytes < reserveBytes) {
     return { level: 'error', message: 'the disk is almost full: free up space, or this member will exit', facts };
   }
