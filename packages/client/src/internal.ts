@@ -60,7 +60,7 @@ export type {
 export { type Endpoint, parseEndpoint, type Security } from './transport/endpoint.ts';
 export { type ChannelConnection, type ConnectionEvents, Http2Channel } from './transport/http2-channel.ts';
 export { ReadAhead } from './transport/read-ahead.ts';
-export { defaultTransport, ownerChannel } from './transport/transport.ts';
+export { defaultTransport, type OwnerSocket, ownerChannel } from './transport/transport.ts';
 export { putMany } from './values/put-many.ts';
 export { jsonCodec, readValue } from './values/value-codec.ts';
 export { ValueUpdates } from './values/value-updates.ts';

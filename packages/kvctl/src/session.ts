@@ -3,8 +3,8 @@
  * errors.
  */
 import type { LogFields, Logger } from '@quorate/base';
-import { type CallOptions, Client, KvError, RpcError, type TlsOptions } from '@quorate/client';
-import { errorText } from '@quorate/client/internal';
+import { type CallOptions, Client, type ClientOptions, KvError, RpcError, type TlsOptions } from '@quorate/client';
+import { defaultTransport, errorText, type OwnerSocket } from '@quorate/client/internal';
 import type { CommandLine } from './command.ts';
 import { resolveCredentials } from './credentials.ts';
 import { Exit, ExitError } from './exit.ts';
@@ -70,6 +70,12 @@ interface SessionOptions {
   readonly dataDir?: ByteString;
 }
 
+interface ResolvedOptions extends SessionOptions {
+  /** The flags that select the store. */
+  readonly target: Partial<Globals>;
+  readonly socket?: OwnerSocket;
+}
+
 /**
  * Runs `body` with a client, then closes every client that it opened. With `waits`, the command
  * warns and keeps retrying while no member responds. Authenticates first and throws ExitError on
@@ -89,7 +95,7 @@ export async function withSession(options: SessionOptions, body: (session: Sessi
     }
     const anonymous = { user: '', password: '', authJwtToken: '', cert: '', key: '', cacert: '', discoverySrv: '' };
     const endpoints = [fromText(`unix://${socket.address}`)];
-    await runSession({ ...globals, ...anonymous, endpoints, insecureTransport: true }, resolved, body);
+    await runSession({ ...globals, ...anonymous, endpoints, insecureTransport: true }, { ...resolved, socket }, body);
   } finally {
     socket.close();
   }
@@ -123,7 +129,7 @@ async function selectedDataDir(
 
 async function runSession(
   given: Globals,
-  { terminal, waits = false, logsIn = true, target }: SessionOptions & { readonly target: Partial<Globals> },
+  { terminal, waits = false, logsIn = true, target, socket }: ResolvedOptions,
   body: (session: Session) => Promise<void>,
 ): Promise<void> {
   const format = new Format(given.writeOut, terminal, { hex: given.hex });
@@ -135,7 +141,7 @@ async function runSession(
   const clients: Client[] = [];
   const open = (instead?: Partial<Globals>): Client => {
     const own = instead === undefined ? options : clientOptions({ ...globals, ...instead }, terminal);
-    const client = connect({ ...own, ...waiting, ...logger });
+    const client = connect({ ...own, ...waiting, ...logger }, socket);
     clients.push(client);
     return client;
   };
@@ -209,9 +215,10 @@ export async function orFail<T>(
   }
 }
 
-function connect(options: ConstructorParameters<typeof Client>[0]): Client {
+function connect(options: ClientOptions, socket: OwnerSocket | undefined): Client {
   try {
-    return new Client(options);
+    if (socket?.connector === undefined) return new Client(options);
+    return new Client({ transport: defaultTransport(options, socket), ...options });
   } catch (error) {
     throw new ExitError(Exit.badConnection, fromText((error as Error).message));
   }

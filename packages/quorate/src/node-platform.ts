@@ -119,7 +119,7 @@ async function shareStorage(...[options, logs, start]: Parameters<Platform['shar
   const dataDir = await SharedDataDir.open(resolve(options.dataDir), nodeClock);
   const { socket } = dataDir;
   return {
-    dial: async () => ((await socket.exists()) ? ownerChannel(socket.address) : undefined),
+    dial: async () => ((await socket.exists()) ? ownerChannel(socket) : undefined),
     tryLock: async () => {
       const locked = await dataDir.tryLock(logs.notices);
       if (locked === undefined) return undefined;

@@ -29,6 +29,9 @@ export interface NewConnection {
   ): Promise<Buffer>;
 }
 
+/** Opens a socket that has a handshake of its own, and passes the bytes that follow it to `onData`. */
+export type Connector = (onData: (chunk: Buffer) => void) => Socket;
+
 export interface ConnectOptions {
   /** Hostname, IP address or Unix socket path. */
   readonly host: string;
@@ -36,6 +39,8 @@ export interface ConnectOptions {
   readonly port: number;
   /** Returns the addresses of a hostname in the order in which to try them. Default: the resolver's order. */
   readonly arrangeAddresses?: ArrangeAddresses | undefined;
+  /** Opens the socket. The host and port then only appear in messages. */
+  readonly connector?: Connector | undefined;
   /** Local address to bind to. By default, the operating system chooses one. */
   readonly localAddress?: string | undefined;
   /** Enables TLS. The default is plaintext. */

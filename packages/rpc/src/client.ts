@@ -4,6 +4,7 @@ export type {
   CallEnd,
   CallListener,
   ConnectOptions,
+  Connector,
   RpcCall,
   RpcCallOptions,
   RpcConnection,

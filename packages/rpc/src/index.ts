@@ -5,7 +5,7 @@ export { CallGroup, type CallGroupOptions } from './calls/call-group.ts';
 export { cancelCall, listenForCancel } from './calls/cancellation.ts';
 export { RequestQueue } from './calls/request-queue.ts';
 export { ServedCall } from './calls/served-call.ts';
-export type { CallListener, ConnectOptions, NewConnection, RpcCall, RpcConnection } from './client-api.ts';
+export type { CallListener, ConnectOptions, Connector, NewConnection, RpcCall, RpcConnection } from './client-api.ts';
 export { clientReserve, fileDescriptorLimit, internalReserve } from './descriptor-guard.ts';
 export { okStatus, type RpcStatus, StatusError, tooLargeText, toStatus } from './error-status.ts';
 export { GrpcJsServices } from './grpc-js/services.ts';

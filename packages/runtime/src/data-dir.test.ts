@@ -23,6 +23,7 @@ import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { acquireDataDir, acquireExistingDataDir, type DataDir, tryLock, unmarkShared } from './data-dir.ts';
 import { isSharedDataDir } from './directory-socket.ts';
 import { claimName } from './owner-name.ts';
+import { ownerPlatform } from './owner-platform.ts';
 import { lockFileName } from './owner-record.ts';
 
 let base: string;
@@ -244,11 +245,11 @@ test('rejects an etcd WAL and accepts a kvd WAL', async () => {
 });
 
 test.each(['linux', 'darwin'] as const)('falls back to a named lock without socket files on %s', async (system) => {
-  const first = await claimName(base, nodeClock, system);
+  const first = await claimName(base, nodeClock, ownerPlatform(system));
   expect(first).toBeDefined();
-  expect(await claimName(base, nodeClock, system)).toBeUndefined();
+  expect(await claimName(base, nodeClock, ownerPlatform(system))).toBeUndefined();
   await first?.release();
-  await (await claimName(base, nodeClock, system))?.release();
+  await (await claimName(base, nodeClock, ownerPlatform(system)))?.release();
 });
 
 test('rejects a path that is a regular file', async () => {

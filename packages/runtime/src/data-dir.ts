@@ -3,6 +3,7 @@
  * the same store.
  *
  *   lock.tmp/      sockets of the owner and of contenders; works across containers on one host
+ *                  (on Windows, the file that the owner holds open)
  *   lock           a human-readable record of the owner
  *   socket.tmp/    the socket through which the owner of a shared directory serves other processes
  *   opened-shared  an empty file that identifies a shared directory while it has no owner
@@ -14,7 +15,6 @@
  */
 import { existsSync, rmSync } from 'node:fs';
 import { realpath, rm, stat, statfs } from 'node:fs/promises';
-import { platform } from 'node:os';
 import { join } from 'node:path';
 import { isStoreInUse } from '@quorate/backend';
 import { type Clock, StorageError, sleep, type Timer } from '@quorate/base';
@@ -28,14 +28,17 @@ import {
 import { makeDirectory, syncDirectory } from './durable-directory.ts';
 import { refuseEtcd } from './etcd-data.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
+import { retryWhileInUse } from './files-in-use.ts';
 import { addIgnoreFile, ignoreFileNames, removeIgnoreFile } from './ignore-file.ts';
-import { claimName, isNameHostWide } from './owner-name.ts';
+import { claimName, outsideSocketsOf } from './owner-name.ts';
+import { lockDirectoryName, ownerPlatform } from './owner-platform.ts';
 import {
   isOfThisBoot,
   isRunning,
   isSelf,
   type LockMode,
   lockFileName,
+  mayBeRunning,
   nameOf,
   ownsAnotherDirectory,
   readOwner,
@@ -44,15 +47,16 @@ import {
   writeOwner,
 } from './owner-record.ts';
 import { type Claim, claim, NoSocketsError } from './owner-sockets.ts';
+import { type SystemLock, trySystemLock } from './system-lock.ts';
 
-const socketsName = 'lock.tmp';
 export const socketDirectoryName = 'socket.tmp';
+export const socketName: string = join(socketDirectoryName, 'member');
 export const sharedMarkerName = 'opened-shared';
 
 /** Names of the files that locking and sharing create in a directory. */
 export const ownershipNames: ReadonlySet<string> = new Set([
   lockFileName,
-  socketsName,
+  lockDirectoryName,
   socketDirectoryName,
   sharedMarkerName,
   ...ignoreFileNames,
@@ -177,24 +181,37 @@ export async function makeUsable(path: string): Promise<string> {
 /** Tries to lock the directory. Returns undefined if another process holds the lock. */
 export async function tryLock(real: string, clock: Clock, mode: LockMode = {}): Promise<DataDir | undefined> {
   let pinned: PinnedDirectory | undefined;
+  let system: SystemLock | undefined;
   let owned: DataDir | undefined;
   try {
     // Pinned before it is locked, so that the lock and all later operations refer to one directory.
     const directory = new PinnedDirectory(real);
     pinned = directory;
-    owned = await directory.use((root) => lock(directory, root, clock, mode));
+    const held = directory.useSync(trySystemLock);
+    system = held;
+    if (held !== undefined) owned = await directory.use((root) => lock(directory, root, held, clock, mode));
     return owned;
   } catch (error) {
     throw new StorageError('data-dir', 'lock', reasonOf(error), { path: real }, error);
   } finally {
-    if (owned === undefined) pinned?.close();
+    if (owned === undefined) {
+      system?.release();
+      pinned?.close();
+    }
   }
 }
 
-/** `root` stays valid for as long as `pinned` is open. */
-async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: LockMode): Promise<DataDir | undefined> {
+/** `root` stays valid for as long as `pinned` is open. The result takes over `pinned` and `system`. */
+async function lock(
+  pinned: PinnedDirectory,
+  root: string,
+  system: SystemLock,
+  clock: Clock,
+  mode: LockMode,
+): Promise<DataDir | undefined> {
   const stats = await stat(root);
   const lockFile = join(root, lockFileName);
+  if (await hasOwnerWithoutSystemLock(root)) return undefined;
   const { claim: claimed, isHostWide } = await claimIn(root, clock, mode);
   if (claimed === undefined) return undefined;
   try {
@@ -202,7 +219,11 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
       await claimed.release();
       return undefined;
     }
-    await writeOwner(lockFile, mode, claimed.name);
+    // While the lock is held, callers dial the pipe that this file names, and any user can claim a dead owner's.
+    if (ownerPlatform().pipePrefix !== undefined)
+      await retryWhileInUse(clock, () => rm(join(root, socketName), { force: true }));
+    const ownership = { ...mode, hasSystemLock: system.isHeld || undefined };
+    await retryWhileInUse(clock, () => writeOwner(lockFile, ownership, claimed.name));
     inheritOwner(lockFile);
     await addIgnoreFile(root);
     const watch = new DirectoryWatch(pinned);
@@ -220,6 +241,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
         if (!(error instanceof DirectoryReplacedError)) throw error;
         await claimed.abandon();
       } finally {
+        system.release();
         pinned.close();
       }
     };
@@ -243,8 +265,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock, mode: L
 
 /** Only root and the owner can. A Kubernetes volume belongs to root, and `fsGroup` opens it to the pod's group. */
 function canChangeMode(ownerUid: number): boolean {
-  // Windows has no mode bits, and the ones that Node.js reports are synthetic.
-  if (platform() === 'win32') return false;
+  if (!ownerPlatform().hasModeBits) return false;
   const uid = process.geteuid?.();
   return uid === 0 || uid === ownerUid;
 }
@@ -283,6 +304,22 @@ function statusOf(pinned: PinnedDirectory): DirectoryStatus {
   }
 }
 
+/**
+ * Returns whether a running process holds only a socket, on a platform that has a system lock. It
+ * must not be probed: macOS refuses connections to a paused process once its backlog is full.
+ */
+async function hasOwnerWithoutSystemLock(real: string): Promise<boolean> {
+  if (ownerPlatform().exclusiveOpen === undefined) return false;
+  const lockFile = join(real, lockFileName);
+  const owner = await readOwner(lockFile);
+  if (owner?.socket === undefined || owner.hasSystemLock === true) return false;
+  const { socket } = owner;
+  // A copy of a live directory has the record, but not the socket.
+  const places = [join(real, lockDirectoryName), await outsideSocketsOf(real)];
+  if (!places.some((place) => existsSync(join(place, socket)))) return false;
+  return (await isOfThisBoot(owner)) && mayBeRunning(owner, lockFile);
+}
+
 interface Claimant {
   readonly claim: Claim | undefined;
   /** Whether the lock excludes every process on this host. */
@@ -290,11 +327,12 @@ interface Claimant {
 }
 
 async function claimIn(real: string, clock: Clock, { isShared }: LockMode): Promise<Claimant> {
-  const sockets = join(real, socketsName);
+  const sockets = join(real, lockDirectoryName);
   try {
     return { claim: await claim(sockets, clock, isShared === true ? sharedProbesMax : undefined), isHostWide: true };
   } catch (error) {
-    if (error instanceof NoSocketsError) return { claim: await claimName(real, clock), isHostWide: isNameHostWide() };
+    if (error instanceof NoSocketsError)
+      return { claim: await claimName(real, clock), isHostWide: ownerPlatform().isNameHostWide };
     if (!hasCode(error, 'ENOTDIR') && !hasCode(error, 'EEXIST')) throw error;
     // Version 0.1.0 crashed while writing this file, or is writing it now. In the latter case it
     // either fails because the file is gone, or `lock` exists on the next attempt.
@@ -314,7 +352,7 @@ async function hasUnseenOwner(real: string, { name }: Claim, isHostWide: boolean
   if (isHostWide && owner.host !== undefined) {
     const address = await socketAddressOf(owner);
     if (address === undefined) return false;
-    return name === undefined || !(await ownsAnotherDirectory(owner, address, join(socketsName, name)));
+    return name === undefined || !(await ownsAnotherDirectory(owner, address, join(lockDirectoryName, name)));
   }
   if (owner.pid !== process.pid && (await isRunning(owner))) return true;
   if (owner.host !== undefined || !(await isOfThisBoot(owner))) return false;

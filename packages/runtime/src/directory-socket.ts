@@ -1,19 +1,23 @@
 /**
  * The Unix socket through which the owner of a shared data directory serves other processes.
  * Callers have full access, so the socket lives in a subdirectory that is created with mode 0700:
- * there is no moment at which another user can connect, whatever the umask.
+ * there is no moment at which another user can connect, whatever the umask. On Windows, a file in
+ * its place describes a named pipe.
  */
 import { once } from 'node:events';
 import { constants, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { access, mkdir, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
-import { platform } from 'node:os';
 import { join } from 'node:path';
 import { type Logger, StorageError } from '@quorate/base';
-import { inheritOwner, nodeClock, PinnedDirectory } from '@quorate/base/node';
-import { type ByteBudget, type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
-import { sharedMarkerName, socketDirectoryName } from './data-dir.ts';
+import { backgroundClock, inheritOwner, nodeClock, PinnedDirectory } from '@quorate/base/node';
+import { type ByteBudget, type Connector, type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
+import { sharedMarkerName, socketDirectoryName, socketName } from './data-dir.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
+import { retryWhileInUse } from './files-in-use.ts';
+import { admitCaller, dialPipe, newPipe, type OwnerPipe, publishPipe, readPipe } from './owner-pipe.ts';
+import { ownerPlatform } from './owner-platform.ts';
+import { isSystemLocked } from './system-lock.ts';
 
 /** The listening side of a shared directory's socket. */
 export interface DirectorySocket {
@@ -21,7 +25,6 @@ export interface DirectorySocket {
   close(limitMs: number): Promise<void>;
 }
 
-const socketName = join(socketDirectoryName, 'member');
 /** The longest socket address that all platforms accept (unix(7)). */
 const addressBytesMax = 103;
 /** As for an in-process call, the member enforces its own request size limit. */
@@ -51,21 +54,31 @@ export class SocketPath {
   readonly directory: PinnedDirectory;
   /** A path to the socket that is short enough to be an address. Valid until {@link close}. */
   readonly address: string;
+  /** Opens a connection to the current owner, if {@link address} itself cannot be dialed. */
+  readonly connector: Connector | undefined;
+  /** The prefix of pipe names, if the platform has no socket files. */
+  readonly #pipePrefix: string | undefined;
   /** A temporary directory with a link to the data directory, if the address needs one. */
   readonly #links: string | undefined;
 
-  /** Throws StorageError if the directory cannot be opened, or on Windows. */
-  constructor(dataDir: string, system: NodeJS.Platform = platform()) {
+  /** Throws StorageError if the directory cannot be opened. */
+  constructor(dataDir: string) {
     try {
-      if (system === 'win32') throw new Error('sharing it requires Unix sockets, which Node.js lacks on Windows');
       this.directory = new PinnedDirectory(dataDir);
     } catch (error) {
       throw new StorageError('data-dir', 'open', reasonOf(error), { path: dataDir }, error);
     }
+    const { pipePrefix, hasProc } = ownerPlatform();
     let root = this.directory.path;
+    if (pipePrefix !== undefined) {
+      this.address = join(root, socketName);
+      this.#pipePrefix = pipePrefix;
+      this.connector = (onData) => dialPipe(this.#currentPipe(pipePrefix), onData);
+      return;
+    }
     const isTooLong = (): boolean => Buffer.byteLength(join(root, socketName)) > addressBytesMax;
     // On Linux, this is a short path through the directory's descriptor.
-    if (isTooLong() && system === 'linux') root = this.directory.useSync((pinned) => pinned);
+    if (isTooLong() && hasProc) root = this.directory.useSync((pinned) => pinned);
     if (isTooLong()) {
       this.#links = mkdtempSync('/tmp/quorate-');
       root = join(this.#links, 'data');
@@ -76,6 +89,7 @@ export class SocketPath {
 
   /** Returns whether the socket exists. Throws StorageError if it belongs to another user. */
   async exists(): Promise<boolean> {
+    if (this.#pipePrefix !== undefined) return this.#currentPipe(this.#pipePrefix) !== undefined;
     try {
       await access(this.address, constants.W_OK);
       return true;
@@ -100,21 +114,21 @@ export class SocketPath {
       budget,
       isEmbedded: true,
     });
+    const pipe = this.#pipePrefix === undefined ? undefined : newPipe(this.#pipePrefix);
     const server = createServer((socket) => {
       socket.on('error', () => {});
-      transport.attach(socket, Buffer.alloc(0));
+      if (pipe === undefined) transport.attach(socket, Buffer.alloc(0));
+      else admitCaller(socket, pipe, backgroundClock, (head) => transport.attach(socket, head));
     });
     try {
       await this.directory.use(markShared);
-      await this.#removeSocket();
-      await this.directory.use(async (root) => {
-        await mkdir(join(root, socketDirectoryName), { mode: 0o700 });
-        inheritOwner(join(root, socketDirectoryName));
-      });
+      await retryWhileInUse(nodeClock, () => this.#recreateSocketDirectory());
       // `exclusive` keeps a node:cluster worker from listening through the primary.
-      await once(server.listen({ path: this.address, exclusive: true }), 'listening');
+      await once(server.listen({ path: pipe?.address ?? this.address, exclusive: true }), 'listening');
+      if (pipe !== undefined) await publishPipe(this.address, pipe);
       inheritOwner(this.address);
     } catch (error) {
+      if (server.listening) server.close();
       transport.close();
       const reason = `cannot create its socket: ${reasonOf(error)}`;
       throw new StorageError('data-dir', 'open', reason, { path: this.directory.path }, error);
@@ -134,6 +148,20 @@ export class SocketPath {
   close(): void {
     this.directory.close();
     if (this.#links !== undefined) rmSync(this.#links, { recursive: true, force: true });
+  }
+
+  /** Ignores the file of a crashed owner, whose pipe name any user can claim. */
+  #currentPipe(prefix: string): OwnerPipe | undefined {
+    const pipe = readPipe(this.address, prefix);
+    return pipe !== undefined && isSystemLocked(this.directory.path) ? pipe : undefined;
+  }
+
+  async #recreateSocketDirectory(): Promise<void> {
+    await this.#removeSocket();
+    await this.directory.use(async (root) => {
+      await mkdir(join(root, socketDirectoryName), { mode: 0o700 });
+      inheritOwner(join(root, socketDirectoryName));
+    });
   }
 
   #removeSocket(): Promise<void> {

@@ -5,29 +5,29 @@
  */
 import { stat } from 'node:fs/promises';
 import { createServer } from 'node:net';
-import { platform } from 'node:os';
 import type { Clock } from '@quorate/base';
+import { type OwnerPlatform, ownerPlatform } from './owner-platform.ts';
 import { type Claim, claim } from './owner-sockets.ts';
 
 /** Acquires the named lock of a directory. Returns undefined if another process holds it. */
 export async function claimName(
   directory: string,
   clock: Clock,
-  system: NodeJS.Platform = platform(),
+  { namePrefix }: OwnerPlatform = ownerPlatform(),
 ): Promise<Claim | undefined> {
-  // Windows inode numbers exceed the safe integer range.
-  const { dev, ino } = await stat(directory, { bigint: true });
-  const name = `quorate-${dev}-${ino}`;
-  if (system === 'win32') return listen(`\\\\.\\pipe\\${name}`);
-  return system === 'linux' ? listen(`\0${name}`) : claim(`/tmp/${name}`, clock);
+  if (namePrefix === undefined) return claim(await outsideSocketsOf(directory), clock);
+  return listen(namePrefix + (await lockNameOf(directory)));
 }
 
-/**
- * Returns whether every process on this host sees the name. Abstract socket names on Linux are
- * scoped to a network namespace.
- */
-export function isNameHostWide(system: NodeJS.Platform = platform()): boolean {
-  return system !== 'linux';
+/** Returns the directory of the named lock's sockets, on a platform whose sockets all have files. */
+export async function outsideSocketsOf(directory: string): Promise<string> {
+  return `/tmp/${await lockNameOf(directory)}`;
+}
+
+async function lockNameOf(directory: string): Promise<string> {
+  // Windows inode numbers exceed the safe integer range.
+  const { dev, ino } = await stat(directory, { bigint: true });
+  return `quorate-${dev}-${ino}`;
 }
 
 /** Listens on an address that has no file, so a crash leaves nothing behind. */

@@ -4,9 +4,10 @@
  * and add a host name to the record.
  */
 import { lstat, readFile, readlink, rm, writeFile } from 'node:fs/promises';
-import { hostname, platform } from 'node:os';
+import { hostname, uptime } from 'node:os';
 import { join } from 'node:path';
 import { hasCode } from './file-errors.ts';
+import { ownerPlatform } from './owner-platform.ts';
 
 /** Name of the lock file in the data directory. */
 export const lockFileName = 'lock';
@@ -27,10 +28,15 @@ export interface OwnerRecord extends LockMode {
   readonly pidNamespace?: string;
   /** The name of the owner's socket in `lock.tmp`. Versions before 0.11.0 omit it. */
   readonly socket?: string;
+  /** True if the owner holds the lock of macOS or Windows. Versions before 0.15.0 do not. */
+  readonly hasSystemLock?: true | undefined;
 }
 
+/** How an owner holds the directory. */
+export type Ownership = Pick<OwnerRecord, 'isShared' | 'hasSystemLock'>;
+
 /** Records this process as the owner in `file`. */
-export async function writeOwner(file: string, mode: LockMode = {}, socket?: string): Promise<void> {
+export async function writeOwner(file: string, mode: Ownership = {}, socket?: string): Promise<void> {
   const self = (await describeProcess(process.pid)) ?? { pid: process.pid };
   const owner = { ...self, host: hostname(), pidNamespace: await pidNamespace(), socket, ...mode };
   // Recreate the file, because the existing one may belong to another user.
@@ -84,6 +90,20 @@ export async function ownsAnotherDirectory(owner: OwnerRecord, address: string, 
   );
 }
 
+/**
+ * Returns whether another process may still be the owner that wrote `file`, judging without /proc:
+ * the record is from this boot, and its pid is in use.
+ */
+export async function mayBeRunning({ pid }: OwnerRecord, file: string): Promise<boolean> {
+  if (pid <= 0 || pid === process.pid) return false;
+  try {
+    const { mtimeMs } = await lstat(file);
+    return mtimeMs >= Date.now() - 1000 * uptime() && process.kill(pid, 0);
+  } catch (error) {
+    return hasCode(error, 'EPERM');
+  }
+}
+
 /** Returns whether the record was written since the last boot. */
 export async function isOfThisBoot(owner: OwnerRecord): Promise<boolean> {
   return (await describeProcess(process.pid))?.bootId === owner.bootId;
@@ -123,7 +143,7 @@ function isOwner(value: unknown): value is OwnerRecord {
  * Linux, only the pid is available.
  */
 async function describeProcess(pid: number): Promise<OwnerRecord | undefined> {
-  if (platform() !== 'linux') return { pid, bootId: '', startTicks: '' };
+  if (!ownerPlatform().hasProc) return { pid, bootId: '', startTicks: '' };
   try {
     const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
     const line = await readFile(`/proc/${pid}/stat`, 'utf8');

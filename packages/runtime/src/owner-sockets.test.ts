@@ -1,16 +1,18 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { sleep } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { tryLock } from './data-dir.ts';
+import { ownerPlatform } from './owner-platform.ts';
 import { type Claim, claim } from './owner-sockets.ts';
 
 let base: string;
 beforeEach(async () => {
-  base = await mkdtemp(join(tmpdir(), 'quorate-sockets-'));
+  // The temporary directory of macOS is too long for socket addresses.
+  base = await mkdtemp('/tmp/quorate-sockets-');
 });
 afterEach(() => rm(base, { recursive: true }));
 
@@ -33,29 +35,44 @@ test('concurrent contenders each acquire the lock, one at a time', async () => {
   expect(await readdir(base)).toEqual([]);
 });
 
-test('works with a path that is too long for a socket address', async () => {
-  const place = join(base, 'long'.repeat(25), 'sockets');
-  await mkdir(place, { recursive: true });
-  const first = await claim(place, nodeClock);
-  expect(await claim(place, nodeClock)).toBeUndefined();
+test('locks a directory whose path is too long for a socket address', async () => {
+  const place = join(base, 'long'.repeat(25));
+  await mkdir(place);
+  const first = await tryLock(place, nodeClock);
+  expect(first).toBeDefined();
+  expect(await tryLock(place, nodeClock)).toBeUndefined();
   await first?.release();
-  await (await claim(place, nodeClock))?.release();
+  const second = await tryLock(place, nodeClock);
+  expect(second).toBeDefined();
+  await second?.release();
 });
 
-test('a stopped owner keeps the lock, even with a full backlog, and a dead one loses it', async () => {
-  const program = `
-    require('node:net').createServer().listen({ path: process.argv[1], backlog: 1 }, () => {
-      console.log('listens');
-      process.kill(process.pid, 'SIGSTOP');
-    });
-  `;
-  const owner = spawn(process.execPath, ['-e', program, join(base, 'owner')]);
+/** Holds a directory like an owner, but with a backlog of one connection, and stops. */
+const stoppedOwner = `
+  const fs = require('node:fs');
+  const [directory, flags] = [process.argv[1], Number(process.argv[2])];
+  if (flags !== 0) fs.openSync(directory, flags);
+  const record = { pid: process.pid, bootId: '', startTicks: '', host: 'h', socket: 'owner' };
+  fs.writeFileSync(directory + '/lock', JSON.stringify({ ...record, hasSystemLock: flags !== 0 || undefined }));
+  fs.mkdirSync(directory + '/lock.tmp');
+  require('node:net').createServer().listen({ path: directory + '/lock.tmp/owner', backlog: 1 }, () => {
+    fs.writeSync(1, 'listens');
+    process.kill(process.pid, 'SIGSTOP');
+  });
+`;
+
+test.each([
+  ['this release', ownerPlatform().exclusiveOpen?.flags ?? 0],
+  ['an older release', 0],
+])('a stopped owner of %s keeps the lock, even with a full backlog, and a dead one loses it', async (_name, flags) => {
+  const owner = spawn(process.execPath, ['-e', stoppedOwner, base, String(flags)]);
+  onTestFinished(() => void owner.kill('SIGKILL'));
   await once(owner.stdout, 'data');
-  for (let i = 0; i < 5; i++) expect(await claim(base, nodeClock)).toBeUndefined();
+  for (let i = 0; i < 5; i++) expect(await tryLock(base, nodeClock)).toBeUndefined();
   owner.kill('SIGKILL');
   await once(owner, 'close');
-  const mine = await claim(base, nodeClock);
-  expect(await readdir(base)).toHaveLength(1);
+  const mine = await tryLock(base, nodeClock);
+  expect(mine).toBeDefined();
+  expect(await readdir(join(base, 'lock.tmp'))).not.toContain('owner');
   await mine?.release();
-  await mkdir(base, { recursive: true });
 });

@@ -14,15 +14,13 @@ import { randomBytes } from 'node:crypto';
 import { close as closeFd, constants, open as openFd } from 'node:fs';
 import { access, mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
-import { platform } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { type Clock, sleep } from '@quorate/base';
 import { inheritOwner } from '@quorate/base/node';
 import { hasCode } from './file-errors.ts';
+import { ownerPlatform } from './owner-platform.ts';
 
-/** Maximum length of a socket address (unix(7)). Longer paths are silently truncated. */
-const addressBytesMax = { linux: 107, others: 103 };
 const nameBytes = 16;
 /** Suffix of a socket file that is not listening yet. */
 const unnamedSuffix = '.new';
@@ -154,8 +152,8 @@ async function removeUnnamed(directory: string): Promise<void> {
 }
 
 /**
- * Probes a socket. A stopped or overloaded process may not accept the connection, but only a dead
- * one's socket refuses it.
+ * Probes a socket. A stopped or overloaded process may not accept the connection, but on Linux only
+ * a dead one's socket refuses it. macOS also refuses when the backlog is full.
  */
 function isAlive(address: string): Promise<boolean> {
   return new Promise((resolve) => {
@@ -174,11 +172,10 @@ function isAlive(address: string): Promise<boolean> {
  */
 async function withAddresses<T>(directory: string, use: (address: (name: string) => string) => Promise<T>): Promise<T> {
   const longest = Buffer.byteLength(directory) + 1 + nameBytes + unnamedSuffix.length;
-  const isLinux = platform() === 'linux';
-  const isShort = longest <= (isLinux ? addressBytesMax.linux : addressBytesMax.others);
-  if (platform() !== 'win32' && isShort) return use((name) => join(directory, name));
-  // Only Linux can address a directory through a descriptor.
-  if (!isLinux) throw new NoSocketsError('no sockets');
+  const { socketBytesMax, hasProc } = ownerPlatform();
+  // A longer path would be silently truncated.
+  if (longest <= socketBytesMax) return use((name) => join(directory, name));
+  if (!hasProc) throw new NoSocketsError('no sockets');
   const fd = await promisify(openFd)(directory, constants.O_RDONLY | constants.O_DIRECTORY);
   try {
     return await use((name) => `/proc/self/fd/${fd}/${name}`);

@@ -10,7 +10,7 @@ const peerHost = process.env.PEER_HOST;
  */
 export function openStore(): Promise<Quorate> {
   // The thread keeps a busy event loop from delaying other processes and replicas. It takes about 55 MB.
-  const storage = { dataDir: 'data', shared: process.platform !== 'win32', thread: true };
+  const storage = { dataDir: 'data', shared: true, thread: true };
   if (replicas === undefined) return open(storage);
   return open({
     ...storage,

@@ -4,7 +4,7 @@ import { open, Quorate } from 'quorate';
 
 function openStore(): Promise<Quorate> {
   // The thread keeps a busy event loop from delaying other processes. It takes about 55 MB.
-  return open({ dataDir: dataDir(), shared: process.platform !== 'win32', thread: true });
+  return open({ dataDir: dataDir(), shared: true, thread: true });
 }
 
 /** The build deletes its output directory, so production needs a path outside the project. */

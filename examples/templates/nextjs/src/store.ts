@@ -7,7 +7,7 @@ const state = globalThis as { store?: Promise<Quorate> };
 /** Opens the store on first use, so that `next build` never does. */
 export function store(): Promise<Quorate> {
   // The thread keeps a busy event loop from delaying other processes. It takes about 55 MB.
-  state.store ??= open({ dataDir: dataDir(), shared: process.platform !== 'win32', thread: true });
+  state.store ??= open({ dataDir: dataDir(), shared: true, thread: true });
   return state.store;
 }
 

@@ -1,7 +1,14 @@
 /** Configures channels of the built-in HTTP/2 transport, including TLS and error messages. */
 import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
-import { connectH2, h2ClientContexts, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
+import {
+  type Connector,
+  connectH2,
+  h2ClientContexts,
+  h2ConnectOptions,
+  h2Limits,
+  type SecureOptions,
+} from '@quorate/rpc/client';
 import { systemClock } from '../common/system.ts';
 import { arrangeAddresses } from './address-order.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
@@ -13,13 +20,14 @@ import { isSecure, type TlsOptions, type TransportSettings } from './transport-o
 const connectTimeoutMs = 20_000;
 
 /** Creates a channel. Throws if the certificates are invalid. */
-export function http2Channel(endpoint: Endpoint, settings: TransportSettings): Http2Channel {
+export function http2Channel(endpoint: Endpoint, settings: TransportSettings, connector?: Connector): Http2Channel {
   const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
   const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
   const options = {
     host: endpoint.host,
     port: endpoint.port,
     tls,
+    connector,
     clock: backgroundClock,
     logger: silentLogger,
     receiveBytesMax: responseBytesMax,

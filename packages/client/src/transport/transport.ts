@@ -3,6 +3,7 @@
  * lacks, such as proxies. Each is loaded by the first connection that needs it.
  */
 
+import type { Connector } from '@quorate/rpc/client';
 import { systemEnvironment } from '../common/system.ts';
 import type { Channel, OpenChannel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
@@ -11,25 +12,32 @@ import { LazyChannel } from './lazy-channel.ts';
 import { proxyOf } from './proxy.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
 
-/** Returns the default transport. Throws TypeError for invalid certificates. */
-export function defaultTransport(options: GrpcOptions): OpenChannel {
+/** The socket of a shared data directory. */
+export interface OwnerSocket {
+  readonly address: string;
+  /** Replaces a plain connection to `address`. */
+  readonly connector: Connector | undefined;
+}
+
+/** Returns the default transport, which also knows how to dial `owner`. Throws TypeError for invalid certificates. */
+export function defaultTransport(options: GrpcOptions, owner?: OwnerSocket): OpenChannel {
   const settings = settingsOf(options);
   return (endpoint) =>
     new LazyChannel(async () => {
       if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings);
       const { http2Channel } = await import('./http2-transport.ts');
-      return http2Channel(endpoint, settings);
+      return http2Channel(endpoint, settings, endpoint.host === owner?.address ? owner.connector : undefined);
     });
 }
 
 /**
- * Returns a channel to the Unix socket of a shared data directory. It sends no pings, because the
+ * Returns a channel to the socket of a shared data directory. It sends no pings, because the
  * kernel reports a process that has exited, and a frozen one is worth waiting for.
  */
-export async function ownerChannel(path: string): Promise<Channel & { abort(): void }> {
+export async function ownerChannel({ address, connector }: OwnerSocket): Promise<Channel & { abort(): void }> {
   const { http2Channel } = await import('./http2-transport.ts');
-  const endpoint: Endpoint = { text: 'embedded', host: path, port: 0, security: 'plain' };
-  return http2Channel(endpoint, { ...settingsOf({}), keepaliveTimeMs: 0 });
+  const endpoint: Endpoint = { text: 'embedded', host: address, port: 0, security: 'plain' };
+  return http2Channel(endpoint, { ...settingsOf({}), keepaliveTimeMs: 0 }, connector);
 }
 
 /**

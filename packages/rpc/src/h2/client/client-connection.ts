@@ -104,7 +104,8 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.scheduledFlush = () => {
       if (this.flushScheduled) this.flush();
     };
-    const socket = dial(options);
+    const onData = (chunk: Buffer): void => this.onData(chunk);
+    const socket = options.connector?.(onData) ?? dial(options);
     this.socket = socket;
     this.writer = new SocketWriter({ socket, output, sender: this.sender, limits, clock, flush: () => this.flush() });
     this.keepalive = new Keepalive(
@@ -118,7 +119,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.frames = new ClientFrames(this);
     this.headers = new RequestHeaders(options);
     this.handshake = port === 0 || isIP(host) !== 0 ? this.limitHandshake() : this.limitLookup();
-    readSocket(socket, (chunk) => this.onData(chunk));
+    if (options.connector === undefined) readSocket(socket, onData);
     socket.resume();
     socket.on('error', (error: NodeJS.ErrnoException) => {
       this.socketError ??= error;
