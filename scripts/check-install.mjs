@@ -1,15 +1,15 @@
 /**
  * Installs a tarball or a Git URL of the package in a temporary project, and runs the README's program
- * there. It needs only Node.js and npm, so that it also runs on macOS and Windows.
+ * and check-recovery.mjs there. It needs only Node.js and npm, so that it also runs on macOS and
+ * Windows.
  *
  *   node scripts/check-install.mjs quorate-*.tgz
  */
 import assert from 'node:assert/strict';
 import { execFileSync, execSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { rewrite } from './rewrite.mjs';
 
 if (process.argv.length !== 3) {
   console.error('usage: node scripts/check-install.mjs TARBALL|GIT_URL');
@@ -28,13 +28,15 @@ try {
     assert.equal(output, 'hello\ngreeting is now hello again\n');
     console.log(`the README's program works on ${process.platform} with ${directory} data directory`);
   }
+  copyFileSync(new URL('check-recovery.mjs', import.meta.url), join(cwd, 'check-recovery.mjs'));
+  execFileSync(process.execPath, ['check-recovery.mjs'], { cwd, stdio: 'inherit', timeout: 300_000 });
 } finally {
   rmSync(cwd, { recursive: true, force: true, maxRetries: 5 });
 }
 
-/** Returns the first program of the installed README. As that says, Windows lacks `shared`. */
+/** Returns the first program of the installed README. */
 function readmeProgram() {
   const readme = readFileSync(join(cwd, 'node_modules', 'quorate', 'README.md'), 'utf8');
   const [, program] = /^```js$([\s\S]*?)^```$/m.exec(readme);
-  return process.platform === 'win32' ? rewrite('omit `shared`', program, ', shared: true', '') : program;
+  return program;
 }

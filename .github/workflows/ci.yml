@@ -56,6 +56,19 @@ jobs:
           git config --global --add safe.directory "$PWD"
           .ci/run ${{ matrix.suite }}
 
+  macos:
+    name: quick tests on macOS
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: npm test
+
   # Releases are built on Linux, so the other platforms install a package that was built there.
   pack:
     runs-on: ubuntu-latest
@@ -80,7 +93,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        os: [macos-latest, windows-latest]
+        os: [ubuntu-latest, macos-latest, windows-latest]
         node: [20, 24]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 15
@@ -94,6 +107,6 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           name: package
-      - name: Install the package and run the README's program
+      - name: Install the package, and check the README's program and recovery
         shell: bash
         run: node scripts/check-install.mjs quorate-*.tgz
