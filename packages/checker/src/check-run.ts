@@ -44,7 +44,7 @@ function shortestFirst(findings: readonly Finding[]): Finding[] {
 }
 
 /** Checks that all responses come from one cluster. */
-function checkClusters(completed: readonly CompletedOperation[]): Finding[] {
+export function checkClusters(completed: readonly CompletedOperation[]): Finding[] {
   const first = completed.find(({ from }) => from !== undefined && from.clusterId !== 0n);
   const other = completed.find(
     ({ from }) => from !== undefined && from.clusterId !== 0n && from.clusterId !== first!.from!.clusterId,

@@ -8,7 +8,7 @@ export {
   type Responder,
 } from './calls.ts';
 export { checkHistory, type Finding } from './check-calls.ts';
-export { checkRun, type Run } from './check-run.ts';
+export { checkClusters, checkRun, type Run } from './check-run.ts';
 export { historyLines } from './lines.ts';
 export type { LeaseHistory, LockHold, Span } from './locks-and-leases.ts';
 export type { ReferenceHistory, StoredValue } from './reference-history.ts';

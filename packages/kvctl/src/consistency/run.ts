@@ -1,5 +1,5 @@
 /** Runs the clients of `check consistency`, and collects their observations. */
-import { History, type LeaseHistory, type LockHold, type Run } from '@quorate/checker';
+import { checkClusters, History, type LeaseHistory, type LockHold, type Run } from '@quorate/checker';
 import type { KeyValue } from '@quorate/proto';
 import { runLoad } from '../write-load.ts';
 import { type CheckContext, keyIn, nameOf } from './context.ts';
@@ -49,7 +49,9 @@ export async function observe(context: CheckContext, firstRevision: number, load
   await Promise.all(owners);
   await callers.callLast();
   const lastRevision = calls.completed().reduce((last, { result }) => Math.max(last, result.revision), 0);
-  const late = await watchers.finish(lastRevision);
+  // With several clusters, the check has already failed, and some watches would never get the last write.
+  const isOneCluster = checkClusters(calls.completed()).length === 0;
+  const late = await watchers.finish(isOneCluster ? lastRevision : 0);
   const kvs = await stored(context);
   return { calls, firstRevision, watches: watchers.logs, holds, leases, end: { lastRevision, kvs, late } };
 }
