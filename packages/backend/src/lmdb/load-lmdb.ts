@@ -13,7 +13,7 @@ const missingPlatform = /Cannot find module '(@lmdb\/[\w-]+)'/;
 const oldSystem = /version `(?:GLIBC|GLIBCXX|CXXABI)_[\d.]+' not found/;
 const oldSystemAdvice =
   'the lmdb library needs glibc 2.34 or newer and the libstdc++ of GCC 11 or newer, as in Debian 12, Ubuntu 22.04 and ' +
-  'RHEL 9; upgrade the system, or install a C++ compiler and run `npm rebuild lmdb --build-from-source`';
+  "RHEL 9; upgrade the system, or install a C++ compiler and allow lmdb's install script, which compiles it";
 
 /** Loads the lmdb engine. Rejects with a StorageError that explains what the system is missing. */
 export async function loadLmdb(): Promise<typeof import('./lmdb-backend.ts')> {
