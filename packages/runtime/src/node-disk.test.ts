@@ -275,17 +275,27 @@ test.each([0.7, 3])('never writes on the main thread of a disk that takes %d ms,
 test('runs small synced writes on the main thread only while the disk has proved fast', async () => {
   const slowed = new SlowedDisk();
   const write = await slowed.writer();
-  expect(await onMainThread(write, 50)).toBe(0);
+  expect(await onMainThread(write, 2)).toBe(0);
   expect(await write(300)).toEqual(['now']);
+  await onMainThread(write, 50);
   expect(await write(100_000)).toEqual(['pool']);
   slowed.tookMs = 30;
   expect(await onMainThread(write, 1)).toBe(1);
   slowed.nowMs += 3_600_000;
   slowed.tookMs = 0.1;
-  expect(await onMainThread(write, 25)).toBe(0);
+  expect(await onMainThread(write, 24)).toBe(0);
   await onMainThread(write, 25);
   slowed.tookMs = 3;
   expect(await onMainThread(write, 20)).toBe(2);
+});
+
+test('does not hold the waits of a busy thread pool against a fast disk', async () => {
+  const slowed = new SlowedDisk();
+  const write = await slowed.writer();
+  slowed.tookMs = 20;
+  expect(await onMainThread(write, 100)).toBe(0);
+  slowed.tookMs = 0.1;
+  expect(await onMainThread(write, 3)).toBe(1);
 });
 
 test('after a stall that delays heartbeats, uses the thread pool for 100 times its duration', async () => {

@@ -191,10 +191,11 @@ class NodeFile implements DiskFile {
     const fd = this.#assertWritable();
     const sizeBytes = sizeOf(chunks);
     const startedMs = this.#syncWrites.begins();
-    const done = this.#syncWrites.allows(sizeBytes) ? this.#calls.writeNow(fd, chunks, position) : 0;
+    const isMainThread = this.#syncWrites.allows(sizeBytes);
+    const done = isMainThread ? this.#calls.writeNow(fd, chunks, position) : 0;
     if (done < sizeBytes) await this.#writeAll(fd, done === 0 ? chunks : skipBytes(chunks, done), position + done);
     if (this.#isUnsynced || !this.#writesSync) await this.sync();
-    this.#syncWrites.wrote(sizeBytes, startedMs);
+    this.#syncWrites.wrote(sizeBytes, startedMs, isMainThread);
   }
 
   async sync(): Promise<void> {

@@ -14,8 +14,8 @@ const syncBytesMax = 4_096;
  * main thread would then save under 10% anyway.
  */
 const fastMs = 0.5;
-/** The average of an unknown disk. About 50 fast writes bring it below {@link fastMs}. */
-const initialAverageMs = 10;
+/** The average of an unknown disk. A few fast writes bring it below {@link fastMs}. */
+const initialAverageMs = 0.55;
 /** Weight of each new sample in the moving average. */
 const averageShare = 1 / 16;
 /**
@@ -49,11 +49,13 @@ export class SyncWritePolicy {
   }
 
   /** Records that a write is durable. */
-  wrote(sizeBytes: number, startedMs: number): void {
+  wrote(sizeBytes: number, startedMs: number, isMainThread: boolean): void {
     if (sizeBytes > stallBytesMax) return;
     const endedMs = this.#nowMs();
     const tookMs = endedMs - startedMs;
-    if (sizeBytes <= syncBytesMax) this.#averageMs += (tookMs - this.#averageMs) * averageShare;
+    // A write in the pool also waits for a thread and for the event loop, so only a fast one says anything about the disk.
+    const isSample = isMainThread || (sizeBytes <= syncBytesMax && tookMs < fastMs);
+    if (isSample) this.#averageMs += (tookMs - this.#averageMs) * averageShare;
     if (tookMs > longStallMs) this.#restUntilMs = Math.max(this.#restUntilMs, endedMs + tookMs * restPerStall);
   }
 }
