@@ -135,7 +135,7 @@ export class LmdbEngine implements Engine {
     this.#rows = new RowWriter(this.#database, this.#database.getStats().pageSize);
     // Open the descriptor now, because defragmentation renames the file later.
     this.#file = { descriptor: openFile(options), id: ++filesOpened };
-    this.#removed = new RemovedValues(this.#file.descriptor, options.pool.reads(options.read));
+    this.#removed = new RemovedValues(this.#file.descriptor, monitoredReads(options));
     this.#prefetcher = new GetPrefetcher(readerOf(this.#file.descriptor));
     this.#measure();
   }
@@ -308,6 +308,11 @@ function openDatabase(options: LmdbOptions, codec: KeyCodec, values: ValueReader
   } catch (error) {
     throw openError(error, options.path, options.mapSizeBytes);
   }
+}
+
+/** Uses only methods that the `pool` of 0.14.0 has, because such a process loads this file after an in-place upgrade. */
+function monitoredReads({ pool, read }: LmdbOptions): ReadCall {
+  return read === undefined ? pool.groupedReads() : (...args) => pool.watch(read(...args), () => true);
 }
 
 function openFile({ path, mapSizeBytes }: LmdbOptions): number {

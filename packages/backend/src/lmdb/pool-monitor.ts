@@ -70,11 +70,6 @@ export class PoolMonitor {
     return this.#watch(work, { isRunning: () => false, leftMs: Number.POSITIVE_INFINITY });
   }
 
-  /** Returns a monitored read call. It uses the pool, unless `ownRead` provides other threads. */
-  reads(ownRead: ReadCall | undefined): ReadCall {
-    return ownRead === undefined ? this.#groupedReads() : (...args) => this.watch(ownRead(...args), () => true);
-  }
-
   async #watch<T>(work: Promise<T>, operation: Operation): Promise<T> {
     this.#operations.add(operation);
     this.#timer ??= this.#scheduleCheck();
@@ -95,7 +90,7 @@ export class PoolMonitor {
    * Returns a monitored read call for a caller that reads in groups, and waits for each group. A
    * single group can fill the pool, so a probe ahead of it shows when it has started.
    */
-  #groupedReads(): ReadCall {
+  groupedReads(): ReadCall {
     let pending = 0;
     let group = { hasStarted: false };
     return (descriptor, target, position) => {
