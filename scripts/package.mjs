@@ -3,10 +3,11 @@
  * executables and type declarations. Workspace packages and some third-party libraries are bundled;
  * the rest are `dependencies` in package.json. build.mjs runs it when `dist` is outdated.
  */
-import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, isAbsolute, join, relative, sep } from 'node:path';
+import { appendFileSync, chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
+import { chunkName, groupBySetups, sourceOf } from './chunks.mjs';
 import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
@@ -19,8 +20,6 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
 const output = join(root, 'dist');
 const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-/** A running process imports these chunks by name, even after the package was upgraded in place. */
-const lazyChunks = ['gateway', 'http2-transport', 'lmdb-backend', 'serving'];
 /** Maps each published module to its workspace package and source file. */
 const libraries = {
   quorate: ['quorate', 'index'],
@@ -45,9 +44,15 @@ const nodeCheck = `{
 		throw new Error(\`quorate needs Node.js ${nodeMin} or newer, this is \${process.version}\`);
 }`;
 
+/** Only Node.js 21 and early 22 lack `getBuiltinModule`. A bundle may have neither `require` nor `import.meta`. */
+const builtInLoader = `import node_module from "node:module";
+const builtIn$ = process.getBuiltinModule ?? Reflect.apply(node_module.createRequire, undefined, [process.execPath]);
+`;
+
 /** Plugins shared by all bundles. They edit the finished chunks, in this order. */
 const plugins = [
   { name: 'old-node', generateBundle: checkNodeFirst },
+  { name: 'built-ins', generateBundle: requireBuiltIns },
   { name: 'libraries-inside', generateBundle: findInside },
   { name: 'shared-dashboard', resolveId: resolveDashboard },
   referToTracedFiles,
@@ -57,6 +62,8 @@ rmSync(output, { recursive: true, force: true });
 await writeModules();
 // A running process of 0.13.0 imports this chunk under its former name.
 writeFileSync(join(output, 'client2.js'), "export * from './rpc-client.js';\n");
+// One of 0.14.0 or older expects the exports of this chunk under the name `t`.
+appendFileSync(join(output, 'serving.js'), "export * as t from './serving.js';\n");
 await writeCommonJs();
 writeLauncher('kvd');
 writeLauncher('kvctl');
@@ -73,7 +80,7 @@ copyDeclarations(
  * calls across chunks cost nothing.
  */
 async function writeModules() {
-  await build({
+  const options = {
     // Further entry points are the standby guard, whose path in package.json older runners rely
     // on, and the worker threads that read large ranges and run a member.
     input: {
@@ -86,6 +93,16 @@ async function writeModules() {
     platform: 'node',
     external: isThirdParty,
     resolve: { conditionNames: ['kvsource', 'node', 'import'] },
+    // A module is loaded only for its exports, so a package's index does not load the whole package.
+    treeshake: { moduleSideEffects: false },
+    preserveEntrySignatures: 'allow-extension',
+    // This would move shared modules into entry points, some of which are programs.
+    experimental: { chunkOptimization: false },
+    logLevel: 'warn',
+  };
+  const group = await groupBySetups(options);
+  await build({
+    ...options,
     plugins,
     output: {
       dir: output,
@@ -93,8 +110,9 @@ async function writeModules() {
       comments: false,
       entryFileNames: '[name].js',
       chunkFileNames: (chunk) => `${chunkName(chunk)}.js`,
+      hashCharacters: 'hex',
+      codeSplitting: { groups: [group] },
     },
-    logLevel: 'warn',
   });
 }
 
@@ -109,12 +127,13 @@ async function writeCommonJs() {
     { name: 'common', test: /packages[\\/](?:base|client|proto|standby)[\\/]src[\\/](?!guard|http2|runner)/ },
   ];
   await bundlePrograms(shared, output, {
-    plugins,
+    plugins: [...plugins, { name: 'static-member', transform: importMemberStatically }],
     // kvctl imports modules statically that the libraries load lazily.
     checks: { ineffectiveDynamicImport: false },
     // Jest runs CommonJS without support for `import()`. As in ES modules, chunks share names under short aliases.
     output: {
       chunkFileNames: (chunk) => `${chunkName(chunk)}.cjs`,
+      hashCharacters: 'hex',
       codeSplitting: { groups },
       dynamicImportInCjs: false,
       minifyInternalExports: true,
@@ -123,18 +142,18 @@ async function writeCommonJs() {
 }
 
 /**
- * Names a shared chunk after its workspace packages, starting with the one that has the most modules
- * in it. A package can have several chunks, so rolldown's name follows, as in `rpc-tls`.
+ * Makes the dynamic imports of the Node.js platform static. After `jest.resetModules()`, they would
+ * load a second copy of the classes that the application has already imported.
  */
-function chunkName({ name, moduleIds }) {
-  const owners = moduleIds.filter((id) => isAbsolute(id)).map((id) => relative(packages, id).split(sep)[0]);
-  if (lazyChunks.includes(name) || owners.length === 0) return name;
-  const shareOf = (owner) => owners.filter((each) => each === owner).length / owners.length;
-  // Most chunks also include a few helpers from other packages.
-  const main = [...new Set(owners)].filter((owner) => shareOf(owner) > 0.07).sort((a, b) => shareOf(b) - shareOf(a));
-  // rolldown names a chunk after its last module, or after the folder of an index.
-  if (main.length > 1 || owners.at(-1) !== main[0]) return main.join('-');
-  return `${main[0]}-${name === 'src' ? 'index' : name}`;
+function importMemberStatically(code, id) {
+  if (id !== sourceOf('quorate', 'node-platform.ts')) return undefined;
+  const imports = [];
+  const body = rewrite('import the member statically', code, /\bimport\(('[^']+')\)/g, ([, file]) => {
+    const name = `module${imports.length}`;
+    imports.push(`import * as ${name} from ${file};`);
+    return `Promise.resolve(${name})`;
+  });
+  return [body, ...imports].join('\n');
 }
 
 /** Copies an executable's launcher script from its package. */
@@ -160,24 +179,24 @@ function findInside(_options, bundle) {
   );
 }
 
-/**
- * Adds the version check to entry points. Node.js links an ES module before running it, so a named
- * import that an old version lacks would fail before the check. Named imports of built-ins are
- * therefore rewritten as destructuring.
- */
+/** Adds the version check to entry points. */
 function checkNodeFirst({ format }, bundle) {
   for (const name in libraries) {
     const entry = bundle[`${name}.${format === 'es' ? 'js' : 'cjs'}`];
     entry.code = `${nodeCheck}\n${entry.code}`;
   }
-  if (format !== 'es') return;
-  const namedImport = /^import \{ (.*) \} from "(node:.*)";$/gm;
-  rewriteChunks('destructure the imports of built-ins', bundle, namedImport, ([, names, module]) => {
-    const all = module.replace(/\W/g, '_');
-    return `import ${all} from "${module}";\nconst { ${names.replaceAll(' as ', ': ')} } = ${all};`;
-  });
 }
 
-function sourceOf(name, file) {
-  return join(packages, name, 'src', file);
+/**
+ * Replaces the named imports of built-ins. An import evaluates every lazy getter of a built-in, so that
+ * `node:http` loads undici. A name that an old Node.js lacks would also fail before the version check.
+ */
+function requireBuiltIns({ format }, bundle) {
+  if (format !== 'es') return;
+  const namedImport = /^import \{ (.*) \} from "(node:.*)";$/gm;
+  rewriteChunks('require the built-ins', bundle, namedImport, ([, names, module]) => {
+    return `const { ${names.replaceAll(' as ', ': ')} } = builtIn$("${module}");`;
+  });
+  for (const chunk of Object.values(bundle))
+    if (chunk.code.includes('builtIn$(')) chunk.code = builtInLoader + chunk.code;
 }

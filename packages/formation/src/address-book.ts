@@ -6,8 +6,8 @@
 import { formatId, type MemberId } from '@quorate/base';
 import type { MemberParts } from '@quorate/server';
 import { ownUrlsOf } from './discover.ts';
+import { standalonePeerUrl } from './formation-config.ts';
 import { addressOf, originOf } from './join-rules.ts';
-import { standalonePeerUrl } from './lineage.ts';
 import type { FoundReplica } from './peer-search.ts';
 import { isFleet } from './start-settings.ts';
 

@@ -17,7 +17,8 @@ import {
   type Neighbors,
   noNeighbors,
 } from './directory-rules.ts';
-import { type Lineage, standalonePeerUrl } from './lineage.ts';
+import { standalonePeerUrl } from './formation-config.ts';
+import type { Lineage } from './lineage.ts';
 import type { FoundReplica } from './peer-search.ts';
 import type { StartSettings } from './start-settings.ts';
 

@@ -19,3 +19,6 @@ export interface FleetSettings {
   /** This replica's failure domain, if it has one. Never empty. */
   readonly zone?: string | undefined;
 }
+
+/** The peer URL of a member without a cluster. It is kvd's default, which gives both the same ID. */
+export const standalonePeerUrl = 'http://localhost:2380';

@@ -5,7 +5,7 @@
  */
 import { formatId, type MemberId } from '@quorate/base';
 import type { Member } from '@quorate/proto';
-import { standalonePeerUrl } from './lineage.ts';
+import { standalonePeerUrl } from './formation-config.ts';
 import type { StartSettings } from './start-settings.ts';
 
 /** The default of `--name`, like the default peer URL, does not identify a member. */

@@ -14,7 +14,12 @@ export {
   unmarkNewReplica,
   writeDiscoveryFile,
 } from './discovery-file.ts';
-export type { FleetSettings, FormationConfig, FormationSettings } from './formation-config.ts';
+export {
+  type FleetSettings,
+  type FormationConfig,
+  type FormationSettings,
+  standalonePeerUrl,
+} from './formation-config.ts';
 export { addressOf } from './join-rules.ts';
 export type { JoinServerOptions } from './join-server.ts';
 export {
@@ -23,7 +28,6 @@ export {
   isSameCluster,
   type KnownCluster,
   knownMembersOf,
-  standalonePeerUrl,
 } from './lineage.ts';
 export type { PeerLocator } from './peer-locator.ts';
 export { type FoundReplica, PeerSearch, type SearchResult } from './peer-search.ts';

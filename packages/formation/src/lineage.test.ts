@@ -1,7 +1,8 @@
 import { PeerMember } from '@quorate/proto';
 import { computeMemberId, epochMarker, epochOf, memberDefaults, nextEpoch, predecessorMarker } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { currentMembers, descendsFrom, type Lineage, type Standing, standalonePeerUrl, standingOf } from './lineage.ts';
+import { standalonePeerUrl } from './formation-config.ts';
+import { currentMembers, descendsFrom, type Lineage, type Standing, standingOf } from './lineage.ts';
 
 const membersOf = (ids: readonly bigint[]): PeerMember[] =>
   ids.map((id) => PeerMember.create({ id, incarnation: 10n + id }));

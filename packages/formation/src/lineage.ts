@@ -18,6 +18,7 @@ import {
   servedEpochOf,
   unknownEpoch,
 } from '@quorate/server';
+import { standalonePeerUrl } from './formation-config.ts';
 
 /** A member, and the member list as it knows it. */
 export interface Lineage extends PeerIdentity, Pick<PeerInfo, 'epoch' | 'removedIds' | 'history'> {
@@ -44,11 +45,6 @@ export type Standing =
   | 'outdated'
   /** It belongs to a later forced recovery, or its cluster has gone on without this member's history. */
   | 'successor';
-
-/**
- * The peer URL of a member without a cluster. It is kvd's default, which gives both the same ID.
- */
-export const standalonePeerUrl = 'http://localhost:2380';
 
 const standaloneMemberId = computeMemberId([standalonePeerUrl], memberDefaults.initialClusterToken);
 

@@ -1,8 +1,7 @@
 /** The `cluster` options of `open`: membership and peer discovery, named after kvd's flags. */
 import { type OptionTable, warnOnce } from '@quorate/client/internal';
 import type { FormationSettings } from '@quorate/formation';
-import { type HostLookup, peerFinder, reachableUrls } from '@quorate/runtime';
-import type { Runtime } from '@quorate/server';
+import { parsePeerAddress, reachableUrls } from '@quorate/runtime';
 import { type PeerTlsOptions, type PortOptions, peerTlsNames } from './ports.ts';
 
 /** Options for discovering, bootstrapping and rejoining a cluster. */
@@ -127,7 +126,7 @@ export function checkDiscovery(cluster: ClusterOptions): void {
   }
   if (members !== undefined) throw new TypeError('cluster.members and cluster.join are mutually exclusive');
   if (!Array.isArray(join) || join.length === 0) throw new TypeError('cluster.join must be a list of addresses');
-  peerFinder(join, 'http');
+  for (const address of join) parsePeerAddress(address, 'http');
   if (!Number.isSafeInteger(bootstrapExpect) || bootstrapExpect < 0)
     throw new TypeError('cluster.bootstrapExpect must be a number of members');
   if (listenPeerUrls.length === 0) throw new TypeError('cluster.join needs cluster.listenPeerUrls');
@@ -194,13 +193,4 @@ export function discoverySettingsOf(cluster: ClusterOptions | undefined): Format
   if (join !== undefined) return { expected: bootstrapExpect, rejoins };
   if (!rejoins) return undefined;
   return { expected: state === 'existing' ? 0 : Object.keys(members).length, rejoins, isStatic: true };
-}
-
-/** Returns the function that lists candidate peer URLs, if discovery is enabled. */
-export function findPeersOf(cluster: ClusterOptions | undefined, lookup?: HostLookup): Runtime['findPeers'] {
-  const { join, members = {}, listenPeerUrls = [] } = cluster ?? {};
-  if (discoverySettingsOf(cluster) === undefined) return undefined;
-  const scheme = listenPeerUrls[0]?.startsWith('https:') === true ? 'https' : 'http';
-  if (join !== undefined) return peerFinder(join, scheme, lookup);
-  return () => Promise.resolve(Object.values(members).flat());
 }

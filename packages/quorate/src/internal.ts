@@ -5,7 +5,7 @@ export type { ClusterOptions } from './cluster-options.ts';
 export { openOn } from './open.ts';
 export type { DurableOptions, OpenOptions } from './options.ts';
 export type { Quorate } from './quorate.ts';
-export { hostReplica } from './replicas/locked-replica.ts';
+export { hostReplica } from './replicas/hosted-replica.ts';
 export type {
   ExclusiveStorage,
   MemberEnvironment,
@@ -15,5 +15,6 @@ export type {
   Storage,
 } from './replicas/platform.ts';
 export { type OwnerChannel, type SharedDirectory, SharedReplica } from './replicas/shared-replica.ts';
+export { startReplica } from './replicas/start-replica.ts';
 export type { Batch } from './replicas/thread/frames.ts';
 export { standaloneTransport } from './standalone-transport.ts';

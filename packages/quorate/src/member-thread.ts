@@ -4,7 +4,7 @@ import { microtask } from '@quorate/base';
 import { limitThreadGarbage, parentThread } from '@quorate/runtime';
 import { threadPlatform } from './node-platform.ts';
 import type { WorkerData } from './node-thread.ts';
-import { hostReplica } from './replicas/locked-replica.ts';
+import { hostReplica } from './replicas/hosted-replica.ts';
 import type { Batch } from './replicas/thread/frames.ts';
 import { threadProtocolVersion } from './replicas/thread/protocol.ts';
 

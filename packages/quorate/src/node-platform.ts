@@ -1,13 +1,9 @@
-/** Implements the platform on Node.js: storage on disk or in memory, and the peer transport. */
+/** Implements the platform on Node.js: it locks directories, and loads the code that a member needs. */
 import { existsSync } from 'node:fs';
 import { rmdir } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { dirname, resolve } from 'node:path';
-import { MemoryBackendFactory } from '@quorate/backend';
-import { type Clock, MemoryDisk, noCrashPoints } from '@quorate/base';
 import { ownerChannel } from '@quorate/client/internal';
-import { peerChannels } from '@quorate/fleet';
-import type { ByteBudget } from '@quorate/rpc';
 import {
   acquireDataDir,
   borrowDataDir,
@@ -16,31 +12,21 @@ import {
   memberLimitBytes,
   nodeClock,
   nodeRandom,
-  nodeRuntime,
   processMemory,
   referenceTo,
-  SharedDataDir,
-  SocketPath,
-  ThreadedPasswords,
+  type SocketPath,
   unmarkShared,
   warnOfBuildOutput,
   warnOfLoopDelay,
   warnOfOwnerStall,
   warnOfThreadMemory,
 } from '@quorate/runtime';
-import { etcdVersion, GrpcPeerTransport, type MemberMemory, type PeerTransport, type Runtime } from '@quorate/server';
-import { crc32c } from '@quorate/wal';
-import type { MemberLogs } from './logger.ts';
+import type { MemberMemory, PeerTransport } from '@quorate/server';
+import { loadOnce } from './load-once.ts';
 import { prepareWorker } from './node-thread.ts';
-import {
-  advertisedPeerUrlsOf,
-  type DurableOptions,
-  listenPeerUrlsOf,
-  type OpenOptions,
-  peerSecretOf,
-} from './options.ts';
-import { peerTlsOf } from './ports.ts';
-import type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './replicas/platform.ts';
+import type { DurableOptions, OpenOptions } from './options.ts';
+import { hasPorts, loadServing } from './ports.ts';
+import type { ExclusiveStorage, MemberEnvironment, Platform, StartReplica, Storage } from './replicas/platform.ts';
 import type { SharedDirectory } from './replicas/shared-replica.ts';
 import { standaloneTransport } from './standalone-transport.ts';
 
@@ -50,6 +36,10 @@ const sharingAdvice =
   'others with a Client; with Next.js or hot reloading, also open it on first use instead of at import time: ' +
   'globalThis.db ??= open(options)';
 
+const loadMember = loadOnce(() => import('./node-member.ts'));
+const loadCluster = loadOnce(() => import('./node-cluster.ts'));
+const loadSharing = loadOnce(() => import('./node-sharing.ts'));
+
 export const nodePlatform: Platform = {
   clock: nodeClock,
   random: nodeRandom,
@@ -57,13 +47,7 @@ export const nodePlatform: Platform = {
   checkLocation: warnOfBuildOutput,
   openStorage: (options) => (options.inMemory === true ? Promise.resolve(memoryStorage) : lockDirectory(options)),
   shareStorage,
-  peerChannels: (options, logs) =>
-    peerChannels({
-      tls: peerTlsOf(options.cluster ?? {}),
-      secret: peerSecretOf(options),
-      clock: nodeClock,
-      logger: logs.peers,
-    }),
+  loadReplica,
   checkThreadMemory: warnOfThreadMemory,
   prepareThread: () => prepareWorker(),
   memoryLimitBytes: (options) => memberLimitBytes(memoryBudgetOf(options)),
@@ -74,15 +58,25 @@ export const nodePlatform: Platform = {
 /** Returns the platform of a member's thread, whose directory the application has locked. */
 export function threadPlatform(directory: DataDirReference | undefined): Platform {
   if (directory === undefined) return nodePlatform;
-  return { ...nodePlatform, openStorage: async (options) => borrowDirectory(directory, options) };
+  return { ...nodePlatform, openStorage: (options) => borrowDirectory(directory, options) };
+}
+
+async function loadReplica(options: OpenOptions): Promise<StartReplica> {
+  const [{ EmbeddedMember }, cluster] = await Promise.all([
+    loadMember(),
+    options.cluster === undefined ? undefined : loadCluster(),
+    hasPorts(options) ? loadServing() : undefined,
+  ]);
+  return cluster?.startClusterReplica ?? EmbeddedMember.start;
 }
 
 const memoryStorage: ExclusiveStorage = {
   paths: [],
   createRuntime: async (options, environment) => {
     const memory = memoryOf(options);
-    const peers = await peersOf(options, environment, memory?.budget);
-    return { ...memoryRuntime(options.clock ?? nodeClock, peers, environment), memory };
+    const { memoryRuntime } = await loadMember();
+    const peers = await peersOf(options, environment, memory);
+    return memoryRuntime(options.clock ?? nodeClock, { ...environment, peers, memory });
   },
   release: () => Promise.resolve(),
   abandon: () => Promise.resolve(),
@@ -104,8 +98,8 @@ async function lockDirectory(options: DurableOptions): Promise<ExclusiveStorage>
   };
 }
 
-function borrowDirectory(reference: DataDirReference, options: OpenOptions): ExclusiveStorage {
-  const socket = options.shared === true ? new SocketPath(reference.path) : undefined;
+async function borrowDirectory(reference: DataDirReference, options: OpenOptions): Promise<ExclusiveStorage> {
+  const socket = options.shared === true ? new (await loadSharing()).SocketPath(reference.path) : undefined;
   // Opened second, so that its check of the directory's identity also covers the socket.
   const directory = borrowDataDir(reference);
   const release = (): Promise<void> => {
@@ -116,7 +110,9 @@ function borrowDirectory(reference: DataDirReference, options: OpenOptions): Exc
 }
 
 async function shareStorage(...[options, logs, start]: Parameters<Platform['shareStorage']>): Promise<SharedDirectory> {
-  const dataDir = await SharedDataDir.open(resolve(options.dataDir), nodeClock);
+  const path = resolve(options.dataDir);
+  const { SharedDataDir } = await loadSharing();
+  const dataDir = await SharedDataDir.open(path, nodeClock);
   const { socket } = dataDir;
   return {
     dial: async () => ((await socket.exists()) ? ownerChannel(socket) : undefined),
@@ -146,27 +142,21 @@ function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?
     directory: () => referenceTo(directory),
     ...(socket && { listen: (methods, logs) => socket.listen(methods, logs.logger, memory?.budget) }),
     createRuntime: async (options, environment) => {
-      const peers = await peersOf(options, environment, memory?.budget);
-      const { logs, ...rest } = environment;
-      // Through a client port, an operator can still save the data of a deleted directory.
-      const stopsIfDeleted = (options.listenClientUrls ?? []).length === 0;
-      const storage = { dataDir: directory, walDir: undefined, crash: noCrashPoints, stopsIfDeleted };
-      return {
-        ...nodeRuntime({
-          ...rest,
-          ...storage,
-          logger: logs.logger,
-          notices: logs.notices,
-          peers,
-          memory,
-          quotaBytes: options.tuning?.quotaBackendBytes,
-          hasIoThreads: options.thread === true,
-        }),
-        spaceNotices: noticesOf(logs),
-        limitsToDisk: true,
-      };
+      const { diskRuntime } = await loadMember();
+      const peers = await peersOf(options, environment, memory);
+      return diskRuntime(directory, options, { ...environment, peers, memory });
     },
   };
+}
+
+async function peersOf(
+  options: OpenOptions,
+  environment: MemberEnvironment,
+  memory: MemberMemory | undefined,
+): Promise<PeerTransport> {
+  if (options.cluster === undefined) return standaloneTransport();
+  const { listenForPeers } = await loadCluster();
+  return listenForPeers(options, environment, memory?.budget);
 }
 
 /** Returns the directories that must be created for `path` to exist, innermost first. */
@@ -182,59 +172,4 @@ async function removeEmpty(directories: readonly string[]): Promise<void> {
   } catch {
     // The directory is not empty, so keep it.
   }
-}
-
-function memoryRuntime(clock: Clock, peers: PeerTransport, { logs, ...environment }: MemberEnvironment): Runtime {
-  return {
-    ...environment,
-    logger: logs.logger,
-    spaceNotices: noticesOf(logs),
-    clock,
-    random: nodeRandom,
-    disk: new MemoryDisk(),
-    backends: new MemoryBackendFactory(),
-    peers,
-    crash: noCrashPoints,
-    checksum: crc32c,
-    passwords: new ThreadedPasswords(),
-  };
-}
-
-function noticesOf({ notices: logger }: MemberLogs): NonNullable<Runtime['spaceNotices']> {
-  const advice = {
-    compact: () => 'await db.compact()',
-    defragment: 'await db.maintenance.defragment()',
-    disarm: 'await db.compact()',
-    quota: 'tuning.quotaBackendBytes',
-    automatic: 'tuning.autoCompaction',
-  };
-  return { logger, advice };
-}
-
-async function peersOf(
-  options: OpenOptions,
-  { logs, meter, peerMethods }: MemberEnvironment,
-  budget: ByteBudget | undefined,
-): Promise<PeerTransport> {
-  if (options.cluster === undefined) return standaloneTransport();
-  const listenUrls = listenPeerUrlsOf(options);
-  const advertiseUrls = advertisedPeerUrlsOf(options);
-  const peers = new GrpcPeerTransport({
-    listenUrls,
-    advertiseUrls,
-    // A fleet updates the URLs itself.
-    checksListedUrls: options.cluster?.voters === undefined,
-    tls: peerTlsOf(options.cluster),
-    secret: peerSecretOf(options),
-    methods: peerMethods,
-    budget,
-    clientCaFile: options.trustedCaFile,
-    clock: nodeClock,
-    logger: logs.peers,
-    notices: logs.notices,
-    meter,
-    version: etcdVersion,
-  });
-  await peers.listen();
-  return peers;
 }

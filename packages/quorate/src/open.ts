@@ -1,5 +1,5 @@
 /** `open`: validates the options, locks the data directory and starts the replica. */
-import { StorageError, withSignal } from '@quorate/base';
+import { StorageError, unlessAborted, withSignal } from '@quorate/base';
 import { TlsError } from '@quorate/rpc/tls';
 import { StartError } from '@quorate/server';
 import { withOwnMember } from './cluster-options.ts';
@@ -7,9 +7,8 @@ import { logsOf } from './logger.ts';
 import { nodePlatform } from './node-platform.ts';
 import { memberConfigOf, type OpenOptions, parseOpenOptions } from './options.ts';
 import { Quorate } from './quorate.ts';
-import type { ReplicaContext } from './replicas/embedded-member.ts';
 import { replicaStarter } from './replicas/locked-replica.ts';
-import type { Platform } from './replicas/platform.ts';
+import type { Platform, ReplicaContext } from './replicas/platform.ts';
 import { startShared } from './replicas/shared.ts';
 
 /**
@@ -100,7 +99,7 @@ async function openUntil(
   options: OpenOptions,
   startup: Pick<ReplicaContext, 'platform' | 'stop' | 'onWait'>,
 ): Promise<Quorate> {
-  const { platform } = startup;
+  const { platform, stop } = startup;
   const logs = logsOf(options.logger);
   if (options.inMemory !== true) platform.checkLocation?.(options.dataDir, logs.notices);
   if (options.thread === true) platform.checkThreadMemory?.(logs.notices);
@@ -115,7 +114,7 @@ async function openUntil(
   };
   const context = { ...startup, logs, broken: broken.signal, onFatal, onRejected: onFatal };
   const parts = { platform, broken: broken.signal, canLeave: options.cluster?.voters !== undefined };
-  const start = replicaStarter(options, platform);
+  const start = await unlessAborted(replicaStarter(options, platform), stop);
   if (options.shared === true) return new Quorate({ ...parts, replica: await startShared(options, context, start) });
   const storage = await platform.openStorage(options);
   try {

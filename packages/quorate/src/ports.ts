@@ -9,6 +9,7 @@ import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { PromMeter } from '@quorate/runtime';
 import type { HostUrl, MemberServer } from '@quorate/runtime/serving';
 import type { MemberConfig, ReplicaHealth, Runtime } from '@quorate/server';
+import { loadOnce } from './load-once.ts';
 
 /** Options for serving other processes. */
 export interface PortOptions {
@@ -147,6 +148,11 @@ function urlsOf({ listenClientUrls = [], listenMetricsUrls = [] }: PortOptions):
   return [...listenClientUrls, ...listenMetricsUrls];
 }
 
+/** @internal Loads the server of the client and metrics listeners. */
+export const loadServing: () => Promise<{ readonly MemberServer: typeof MemberServer }> = loadOnce(
+  () => import('@quorate/runtime/serving'),
+);
+
 /** The server's dependencies. */
 interface ServerDependencies {
   readonly runtime: Runtime & { readonly problems: Problems };
@@ -166,7 +172,7 @@ export async function makeServer(
 ): Promise<MemberServer | undefined> {
   if (!hasPorts(options)) return undefined;
   const { clock, logger, meter, problems } = runtime;
-  const { MemberServer } = await import('@quorate/runtime/serving');
+  const { MemberServer } = await loadServing();
   const listenClientUrls = (options.listenClientUrls ?? []).map(hostUrlOf);
   const listenMetricsUrls = (options.listenMetricsUrls ?? []).map(hostUrlOf);
   const { cors: origins = [], hostWhitelist: hosts = [], enableGrpcGateway = false, dashboard = false } = options;

@@ -7,7 +7,7 @@ import { type CallOptions, ClosedError, KvError } from '@quorate/client';
 import { Calls, deadlineError, parseOptions, Services, shutdownLimitNames } from '@quorate/client/internal';
 import type { Replica } from '@quorate/fleet';
 import type { CallSettings, ServiceMethod } from '@quorate/rpc';
-import { EmbeddedMember } from './replicas/embedded-member.ts';
+import type { EmbeddedMember } from './replicas/embedded-member.ts';
 import type { ExclusiveStorage, Platform } from './replicas/platform.ts';
 import { SharedReplica } from './replicas/shared-replica.ts';
 
@@ -62,7 +62,7 @@ export class Quorate extends Services {
   constructor(parts: Parts) {
     const { platform, replica, broken } = parts;
     // An in-memory member may have a separate clock.
-    const clock = replica instanceof EmbeddedMember ? replica.clock : platform.clock;
+    const clock = isMember(replica) ? replica.clock : platform.clock;
     const calls = Calls.embedded(replica.channel, { clock, random: platform.random, replica });
     super(calls);
     this.#parts = parts;
@@ -196,7 +196,7 @@ export class Quorate extends Services {
   serveThrough(serve: (methods: readonly ServiceMethod[], settings: CallSettings) => ExternalServer): void {
     const { replica, broken } = this.#parts;
     if (this.#closing !== undefined || broken.aborted) throw closedError();
-    if (!(replica instanceof EmbeddedMember))
+    if (!isMember(replica))
       throw new TypeError(
         'addServices needs a member that always runs in this thread, so it cannot be combined with thread, ' +
           'shared or cluster.voters; use listenClientUrls',
@@ -222,4 +222,9 @@ export class Quorate extends Services {
 
 function closedError(): ClosedError {
   return new ClosedError({ details: 'the member is closed' });
+}
+
+/** Does not use `instanceof`, because importing the class would load the server. */
+function isMember(replica: Replica): replica is EmbeddedMember {
+  return 'callSettings' in replica;
 }

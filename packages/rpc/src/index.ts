@@ -17,7 +17,8 @@ export { serveH2 } from './h2/grpc-server.ts';
 export { HostNames } from './host-names.ts';
 export { type HttpListener, type HttpRequest, type HttpResponse, peerOf, type WebSocketListener } from './http.ts';
 export { type CallGuard, type InstrumentOptions, instrument, type StreamKeeper } from './instrument.ts';
-export { ListenError, Port, type PortOptions, type PortServices } from './port.ts';
+export { ListenError } from './listen-error.ts';
+export { Port, type PortOptions, type PortServices } from './port.ts';
 export { reflectionMethods } from './reflection.ts';
 export {
   type Admission,

@@ -16,6 +16,7 @@ import { h2Limits } from './h2/connection-limits.ts';
 import { serveH2 } from './h2/grpc-server.ts';
 import { HostNames } from './host-names.ts';
 import { type HttpListener, notFound, type WebSocketListener } from './http.ts';
+import { ListenError } from './listen-error.ts';
 import { type RpcTransport, serveDefaults } from './server-options.ts';
 import type { TlsSettings } from './tls/settings.ts';
 import { TlsAcceptor } from './tls/tls-acceptor.ts';
@@ -65,15 +66,6 @@ export interface PortServices {
   readonly http?: HttpListener;
   /** Handles WebSocket upgrades. Without it, they are treated as ordinary requests. */
   readonly webSocket?: WebSocketListener | undefined;
-}
-
-/** Thrown when a port cannot be opened. The message includes the address and the reason. */
-export class ListenError extends Error {
-  /** `address` starts with the network type, `tcp` or `unix`. */
-  constructor(address: string, reason: string, cause: unknown) {
-    super(`listen ${address}: ${reason}`, { cause });
-    this.name = 'ListenError';
-  }
 }
 
 /** A listening port. */

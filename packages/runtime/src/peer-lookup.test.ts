@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { peerFinder, reachableUrls } from './peer-lookup.ts';
+import { reachableUrls } from './peer-address.ts';
+import { peerFinder } from './peer-lookup.ts';
 
 const names: Readonly<Record<string, readonly string[]>> = {
   kvd: ['10.0.0.1', '10.0.0.2'],

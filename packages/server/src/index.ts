@@ -71,7 +71,6 @@ export { sortedPeerUrls } from './membership/peer-urls.ts';
 export { promotionMarkerName } from './membership/self-promotion.ts';
 export { GrpcPeerTransport, type GrpcPeerTransportOptions } from './peers/grpc-peer-transport.ts';
 export { type PeerSecretOptions, PeerSecrets } from './peers/peer-secrets.ts';
-export { twoClustersAdvice } from './peers/peer-server.ts';
 export {
   type DiscoveryHandler,
   type DiscoveryPeers,
@@ -91,6 +90,7 @@ export {
   type SnapshotChunks,
   type SnapshotStream,
   streamOf,
+  twoClustersAdvice,
 } from './peers/peer-transport.ts';
 export { peerConnectOptions } from './peers/peer-wire.ts';
 export { resolveSettings, type SettingProblem } from './resolve-settings.ts';

@@ -236,9 +236,9 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
   test.each(['js', 'cjs'])('a .%s chunk names its packages and source files, and is indented', (extension) => {
     const dist = join(app, 'node_modules', 'quorate', 'dist');
     const files = readdirSync(dist).filter((file) => file.endsWith(`.${extension}`));
-    expect(files.filter((file) => /^src|\d\./.test(file))).toEqual(extension === 'js' ? ['client2.js'] : []);
+    expect(files.filter((file) => /^src|\d\./.test(file.replace(/-[0-9a-f]{8}\./, '.')))).toEqual(extension === 'js' ? ['client2.js'] : []);
     const server = readFileSync(join(dist, files.find((file) => file.startsWith('server-'))!), 'utf8');
-    expect(server).toMatch(/^\/\/ packages\/server\/src\/config\.ts$/m);
+    expect(server).toMatch(/^\/\/ packages\/server\/src\/member\.ts$/m);
     expect(server).toMatch(/^\t\treturn /m);
     // A process of an earlier release loads this file when it takes over a shared directory.
     expect(files).toContain(`lmdb-backend.${extension}`);
@@ -413,6 +413,18 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     const files = readdirSync(dist, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.cjs'));
     const importing = files.filter((file) => /\bimport\(["'`]/.test(readFileSync(join(dist, file), 'utf8')));
     expect(importing).toEqual([join('bin', 'kvd.cjs')]);
+  });
+
+  test('a CommonJS member throws the imported error classes after jest.resetModules()', () => {
+    const program = `const { open, KvError } = require('quorate');
+      for (const file of Object.keys(require.cache)) delete require.cache[file];
+      open({ inMemory: true }).then(async (db) => {
+        await db.kv.get('a', { revision: 9 }).catch((error) => console.log(error instanceof KvError));
+        console.log(Object.keys(require.cache).length);
+        await db.close();
+      });`;
+    const result = node(app, '--no-experimental-require-module', '-e', program);
+    expect(result).toMatchObject({ stderr: '', stdout: 'true\n0\n' });
   });
 
   test('a bundle runs with lmdb as an external', async () => {

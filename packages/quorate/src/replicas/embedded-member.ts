@@ -1,6 +1,6 @@
 /** Starts and stops a member in this process, together with its ports. */
-import { type Clock, CorruptionError, type Meter, Problems, silentMeter, unlessAborted } from '@quorate/base';
-import type { MemberHost, MemberHostContext, Replica, ReplicaStatus } from '@quorate/fleet';
+import { type Clock, CorruptionError, Problems, silentMeter, unlessAborted } from '@quorate/base';
+import type { MemberHost, Replica, ReplicaStatus } from '@quorate/fleet';
 import { type FormationConfig, startMember } from '@quorate/formation';
 import { type CallSettings, requestOverheadBytes, type ServiceMethod } from '@quorate/rpc';
 import { type GuardedMethods, guardedMethods, PromMeter, watchFiles } from '@quorate/runtime';
@@ -14,33 +14,9 @@ import {
   type StartError,
   withAdvice,
 } from '@quorate/server';
-import { findPeersOf } from '../cluster-options.ts';
-import type { MemberLogs } from '../logger.ts';
 import { memberConfigOf, type OpenOptions, settingNames } from '../options.ts';
 import { hasPorts, keyPairsOf, makeServer } from '../ports.ts';
-import type { MemberSetup, Platform, Storage } from './platform.ts';
-
-/** What `open` provides to the replica that it starts. */
-export interface ReplicaContext {
-  readonly platform: Platform;
-  readonly storage: Storage;
-  readonly logs: MemberLogs;
-  /** Aborts the startup. */
-  readonly stop: AbortSignal;
-  /** Aborted by the first call of `onFatal`. */
-  readonly broken: AbortSignal;
-  readonly onFatal: (error: unknown) => void;
-  /** Called when the cluster rejects the member, for example because it was removed. */
-  readonly onRejected: (error: StartError) => void;
-  /** The replica of a fleet that runs the member. */
-  readonly fleet?: MemberHostContext;
-  /** Collects the member's own series. Default: the `meter` option. */
-  readonly meter?: Meter;
-  /** Whether a process of this host has already called `leave()`. */
-  readonly isLeaving?: boolean;
-  /** Called with what the startup is waiting for, or undefined. An error is what a timeout must report. */
-  readonly onWait: (obstacle: string | Error | undefined) => void;
-}
+import type { MemberSetup, ReplicaContext } from './platform.ts';
 
 interface Parts {
   readonly runtime: Runtime;
@@ -75,7 +51,7 @@ export class EmbeddedHost implements MemberHost {
 
   /** On failure, it releases all that it acquired. */
   static async open(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedHost> {
-    const { platform, storage, logs, stop, onRejected, onFatal, fleet } = context;
+    const { storage, logs, stop, onRejected, onFatal, fleet, findPeers } = context;
     const config = memberConfigOf(options);
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
     const host = await storage.createRuntime(options, {
@@ -85,7 +61,6 @@ export class EmbeddedHost implements MemberHost {
       onRejected,
       peerMethods: fleet?.peerMethods,
     });
-    const findPeers = findPeersOf(options.cluster, platform.lookup);
     const base = { ...host, findPeers, startSignal: stop, startNotices: logs.notices, settingNames };
     const runtime = {
       ...base,

@@ -2,24 +2,20 @@
 import { invariant } from '@quorate/base';
 import type { Replica } from '@quorate/fleet';
 import { cloneableOptions, type OpenOptions } from '../options.ts';
-import type { ReplicaContext } from './embedded-member.ts';
-import type { ExclusiveStorage, Platform, ThreadStartup } from './platform.ts';
+import type { Platform, ReplicaContext } from './platform.ts';
 import { settingsOf, startOwner } from './shared.ts';
 import type { Settings } from './shared-protocol.ts';
-import { startReplica } from './start-replica.ts';
-import { type ApplicationPort, type HostContext, ThreadHost } from './thread/thread-host.ts';
 import { ThreadReplica } from './thread/thread-replica.ts';
 
+type Starter = (context: ReplicaContext) => Promise<Replica>;
+
 /**
- * Returns the function that starts the replica. Throws StartError if `thread` is unavailable, which
- * a process that shares its directory must not learn only at a takeover.
+ * Returns the function that starts the replica. Rejects with StartError if its code or `thread` is
+ * unavailable, which a process that shares its directory must not learn only at a takeover.
  */
-export function replicaStarter(
-  options: OpenOptions,
-  platform: Platform,
-): (context: ReplicaContext) => Promise<Replica> {
+export async function replicaStarter(options: OpenOptions, platform: Platform): Promise<Starter> {
   const settings = options.shared === true ? settingsOf(options) : undefined;
-  if (options.thread !== true) return (context) => startInThisThread(options, settings, context);
+  if (options.thread !== true) return starterInThisThread(options, settings, platform);
   invariant(platform.prepareThread !== undefined, 'this platform has no threads');
   const startThread = platform.prepareThread();
   const memoryLimitBytes = platform.memoryLimitBytes?.(options);
@@ -35,33 +31,13 @@ export function replicaStarter(
   };
 }
 
-/** The main function of a member's thread. `platform` opens the directory that the application has locked. */
-export function hostReplica(platform: Platform, startup: ThreadStartup, port: ApplicationPort): ThreadHost {
-  const { options, settings, hasLogger, isLeaving } = startup;
-  let opened: ExclusiveStorage | undefined;
-  const start = async ({ applicationStallMs, ...context }: HostContext): Promise<Replica> => {
-    const own = await platform.openStorage(options);
-    opened = own;
-    const createRuntime: typeof own.createRuntime = async (...given) => ({
-      ...(await own.createRuntime(...given)),
-      applicationStallMs,
-    });
-    const storage = { ...own, createRuntime };
-    return startInThisThread(options, settings, {
-      ...context,
-      platform,
-      storage,
-      isLeaving,
-      onRejected: context.onFatal,
-    });
-  };
-  return new ThreadHost({ clock: platform.clock, port, hasLogger, start, release: async () => opened?.release() });
-}
-
-function startInThisThread(
+/** With `settings`, the replica also serves the other processes of a shared directory. */
+export async function starterInThisThread(
   options: OpenOptions,
   settings: Settings | undefined,
-  context: ReplicaContext,
-): Promise<Replica> {
-  return settings === undefined ? startReplica(options, context) : startOwner(options, settings, context);
+  platform: Platform,
+): Promise<Starter> {
+  const start = await platform.loadReplica(options);
+  return (context) =>
+    settings === undefined ? start(options, context) : startOwner(options, settings, context, start);
 }

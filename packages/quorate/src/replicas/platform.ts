@@ -3,7 +3,7 @@
  * on virtual time, so that both run the same option handling and startup code.
  */
 import type { Clock, Logger, Meter, Random } from '@quorate/base';
-import type { OpenPeerChannel } from '@quorate/fleet';
+import type { MemberHostContext, Replica } from '@quorate/fleet';
 import type { FormationConfig } from '@quorate/formation';
 import type { ServiceMethod } from '@quorate/rpc';
 import type { DataDirReference, DirectorySocket, HostLookup } from '@quorate/runtime';
@@ -30,8 +30,8 @@ export interface Platform {
     logs: MemberLogs,
     start: (storage: Storage) => DirectoryLock['start'],
   ): Promise<SharedDirectory>;
-  /** Returns the function that connects a replica of a fleet to the peer port of another. */
-  peerChannels(options: OpenOptions, logs: MemberLogs): OpenPeerChannel;
+  /** Loads all code that the replica needs in this thread, and returns the function that starts it. */
+  loadReplica(options: OpenOptions): Promise<StartReplica>;
   /** Changes what a member starts with, for simulations and tests. */
   adaptMember?(setup: MemberSetup): MemberSetup;
   /** Called once a member runs, before it is published. */
@@ -46,6 +46,33 @@ export interface Platform {
   watchLoop?(logger: Logger): () => void;
   /** Like {@link watchLoop}, for stalls that delay the other processes of a shared directory. */
   watchOwnerLoop?(logger: Logger): () => void;
+}
+
+/** Starts the replica of a locked directory in this thread. */
+export type StartReplica = (options: OpenOptions, context: ReplicaContext) => Promise<Replica>;
+
+/** What `open` provides to the replica that it starts. */
+export interface ReplicaContext {
+  readonly platform: Platform;
+  readonly storage: Storage;
+  readonly logs: MemberLogs;
+  /** Aborts the startup. */
+  readonly stop: AbortSignal;
+  /** Aborted by the first call of `onFatal`. */
+  readonly broken: AbortSignal;
+  readonly onFatal: (error: unknown) => void;
+  /** Called when the cluster rejects the member, for example because it was removed. */
+  readonly onRejected: (error: StartError) => void;
+  /** The replica of a fleet that runs the member. */
+  readonly fleet?: MemberHostContext;
+  /** Lists candidate peer URLs, if discovery is enabled. */
+  readonly findPeers?: Runtime['findPeers'];
+  /** Collects the member's own series. Default: the `meter` option. */
+  readonly meter?: Meter;
+  /** Whether a process of this host has already called `leave()`. */
+  readonly isLeaving?: boolean;
+  /** Called with what the startup is waiting for, or undefined. An error is what a timeout must report. */
+  readonly onWait: (obstacle: string | Error | undefined) => void;
 }
 
 export interface MemberSetup {

@@ -1,23 +1,33 @@
 /** Selects the kind of replica that the options of `open` describe. */
 import { type ScopedMeter, scopedMeter, silentMeter } from '@quorate/base';
-import { FleetReplica, type Replica } from '@quorate/fleet';
+import { FleetReplica, type OpenPeerChannel, type Replica } from '@quorate/fleet';
 import type { FleetSettings } from '@quorate/formation';
-import { PromMeter } from '@quorate/runtime';
-import { discoverySettingsOf } from '../cluster-options.ts';
+import { type HostLookup, PromMeter, peerFinder } from '@quorate/runtime';
+import type { Runtime } from '@quorate/server';
+import { type ClusterOptions, discoverySettingsOf } from '../cluster-options.ts';
 import { memberConfigOf, type OpenOptions } from '../options.ts';
 import { hasPorts } from '../ports.ts';
-import { EmbeddedHost, EmbeddedMember, type ReplicaContext } from './embedded-member.ts';
+import { EmbeddedHost, EmbeddedMember } from './embedded-member.ts';
+import type { ReplicaContext } from './platform.ts';
 
-/** Starts the replica of a locked directory. */
-export function startReplica(options: OpenOptions, context: ReplicaContext): Promise<Replica> {
+/** Starts the replica of a locked directory. Only a fleet calls `peerChannels`, to connect to the peer ports of others. */
+export function startReplica(
+  options: OpenOptions,
+  given: ReplicaContext,
+  peerChannels: () => OpenPeerChannel,
+): Promise<Replica> {
+  const context = { ...given, findPeers: findPeersOf(options.cluster, given.platform.lookup) };
   const fleet = discoverySettingsOf(options.cluster)?.fleet;
-  return fleet === undefined ? EmbeddedMember.start(options, context) : startFleetReplica(options, fleet, context);
+  return fleet === undefined
+    ? EmbeddedMember.start(options, context)
+    : startFleetReplica(options, fleet, context, peerChannels);
 }
 
 async function startFleetReplica(
   options: OpenOptions,
   settings: FleetSettings,
   context: ReplicaContext,
+  peerChannels: () => OpenPeerChannel,
 ): Promise<Replica> {
   const { platform, logs, broken, isLeaving, onWait, onFatal } = context;
   // The replica's successive members share one meter, which collects the process metrics once.
@@ -34,7 +44,7 @@ async function startFleetReplica(
       meter,
       isLeaving,
       onWait,
-      openChannel: platform.peerChannels(options, logs),
+      openChannel: peerChannels(),
       openHost: (fleet) => {
         memberMeter?.close();
         memberMeter = scopedMeter(meter);
@@ -49,4 +59,13 @@ async function startFleetReplica(
   logs.opened();
   broken.addEventListener('abort', () => void replica.close());
   return replica;
+}
+
+/** Returns the function that lists candidate peer URLs, if discovery is enabled. */
+function findPeersOf(cluster: ClusterOptions | undefined, lookup?: HostLookup): Runtime['findPeers'] {
+  const { join, members = {}, listenPeerUrls = [] } = cluster ?? {};
+  if (discoverySettingsOf(cluster) === undefined) return undefined;
+  const scheme = listenPeerUrls[0]?.startsWith('https:') === true ? 'https' : 'http';
+  if (join !== undefined) return peerFinder(join, scheme, lookup);
+  return () => Promise.resolve(Object.values(members).flat());
 }

@@ -44,7 +44,7 @@ import { DeferredRejections, isFirstRelease, noteFor } from './first-release.ts'
 import { IncomingChunks } from './incoming-chunks.ts';
 import type { PeerHandles, PeerMetrics } from './peer-metrics.ts';
 import type { PeerSecrets } from './peer-secrets.ts';
-import type { DiscoveryHandler, PeerHandler, PeerIdentity } from './peer-transport.ts';
+import { type DiscoveryHandler, type PeerHandler, type PeerIdentity, twoClustersAdvice } from './peer-transport.ts';
 import { addressOf, peerKeepalive, peerMessageBytesMax, rejectionError } from './peer-wire.ts';
 import { SecretGuard } from './secret-guard.ts';
 import { sendState } from './snapshot-stream.ts';
@@ -75,10 +75,6 @@ export interface PeerServerOptions {
   /** Limits the connections that call these methods. */
   readonly budget?: ByteBudget | undefined;
 }
-
-export const twoClustersAdvice: string =
-  'two clusters use these peer addresses, for example because members were started without their volumes. Do not delete ' +
-  'any data directory; find out which cluster has your data, and stop the members of the other';
 
 export class PeerServer {
   readonly #clock: Clock;

@@ -256,3 +256,7 @@ export function streamOf({ type }: Pick<Message, 'type'>): PeerStream {
     type === MessageType.MSG_APP || type === MessageType.MSG_PROP || type === MessageType.MSG_TIMEOUT_NOW;
   return followsLog ? 'log' : 'control';
 }
+
+export const twoClustersAdvice: string =
+  'two clusters use these peer addresses, for example because members were started without their volumes. Do not delete ' +
+  'any data directory; find out which cluster has your data, and stop the members of the other';

@@ -21,6 +21,7 @@ import {
   type ServiceMethod,
 } from '@quorate/rpc';
 import { type Credentials, OwnMetadata } from '../auth/access.ts';
+import { unlessAbortedNext } from './immediate-response.ts';
 
 /** A call that is passed on for another process. */
 export interface ForwardedAttempt extends Attempt {
@@ -335,13 +336,6 @@ export class StreamCall extends ChannelCall implements ServerStream<unknown> {
   protected reject(error: unknown): void {
     this.responses.fail(error);
   }
-}
-
-/** Keeps an immediate response from overtaking an abort right after the call. */
-export async function unlessAbortedNext(response: unknown, signal: AbortSignal): Promise<unknown> {
-  await undefined;
-  signal.throwIfAborted();
-  return response;
 }
 
 function ownMetadataOf(metadata: Attempt['metadata']): OwnMetadata {

@@ -8,7 +8,7 @@ import { emptyBytes, KeyValue, kvService, type RangeResponse } from '@quorate/pr
 import type { ReadBursts } from '../consensus/read-bursts.ts';
 import { isLeaseValid } from '../consensus/read-lease.ts';
 import { keyHash, type SharedIndexes } from '../consensus/shared-indexes.ts';
-import { unlessAbortedNext } from './channel-calls.ts';
+import { unlessAbortedNext } from './immediate-response.ts';
 import { entryBytes, RecordRing } from './record-ring.ts';
 
 export interface ReadCacheOptions {

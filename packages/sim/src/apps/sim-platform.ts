@@ -4,8 +4,14 @@
  */
 import type { Clock, Random } from '@quorate/base';
 import { parseEndpoint } from '@quorate/client/internal';
-import { fleetKeepalive } from '@quorate/fleet';
-import { type MemberSetup, type Platform, type Storage, standaloneTransport } from '@quorate/quorate/internal';
+import { fleetKeepalive, type OpenPeerChannel } from '@quorate/fleet';
+import {
+  type MemberSetup,
+  type Platform,
+  type Storage,
+  standaloneTransport,
+  startReplica,
+} from '@quorate/quorate/internal';
 import { type Member, memberDefaults } from '@quorate/server';
 import type { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -39,6 +45,8 @@ export interface SimPlatformOptions {
 /** Returns all of a platform except the lock of its data directory. */
 export function simPlatform(options: SimPlatformOptions): Omit<Platform, 'openStorage'> {
   const { host, clock } = options;
+  const openChannel: OpenPeerChannel = (peer) =>
+    simChannel(parseEndpoint(peer.url), clock, () => peerLink(originOf(peer.url), options), fleetKeepalive);
   return {
     clock,
     random: host.random,
@@ -46,8 +54,8 @@ export function simPlatform(options: SimPlatformOptions): Omit<Platform, 'openSt
     // A name with a single address is dialed by name, which the simulated network cannot do.
     lookup: () => Promise.resolve([...host.resolve(), ...host.resolve()]),
     shareStorage: () => Promise.reject(new Error('this platform has no shared directories')),
-    peerChannels: () => (peer) =>
-      simChannel(parseEndpoint(peer.url), clock, () => peerLink(originOf(peer.url), options), fleetKeepalive),
+    // A dynamic import would complete in real time, which no seed determines.
+    loadReplica: async () => (given, context) => startReplica(given, context, () => openChannel),
     adaptMember: (setup) => adaptMember(setup, host),
     onMemberStarted: (member) => registerMember(member, options),
   };

@@ -1,0 +1,92 @@
+/** Tests what each setup loads, in each of its threads. See docs/internals/loading.md. */
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { expect, onTestFinished, test } from 'vitest';
+import { freePorts } from '../../support/ports.ts';
+import { root } from '../../support/root.ts';
+
+/** Recognizes each part by the source files in a chunk, or by the URL of any other script. */
+const parts = {
+  client: /^packages\/client\/src\/kv\/kv\.ts$/,
+  server: /^packages\/(?:server\/src\/member\.ts|raft\/|mvcc\/|apply\/)/,
+  lmdb: /\/node_modules\/lmdb\//,
+  'h2 client': /^packages\/rpc\/src\/h2\/client\//,
+  'h2 server': /^packages\/rpc\/src\/h2\/grpc-server\.ts$/,
+  peers: /^packages\/server\/src\/peers\/grpc-peer-transport\.ts$/,
+  fleet: /^packages\/fleet\/src\/fleet-replica\.ts$/,
+  ports: /^packages\/runtime\/src\/serving\/member-server\.ts$/,
+  tls: /^node:tls$/,
+  http: /^node:http$/,
+  undici: /^node:internal\/deps\/undici\//,
+};
+type Part = keyof typeof parts;
+
+const useStore = (options: string, more = ''): string => `import { open } from 'quorate';
+  const db = await open(${options});
+  await db.text.put('a', 'b');
+  await db.text.get('a');
+  ${more}
+  await db.close();`;
+
+test.for(['quorate', 'quorate/client'])('importing %s loads only the client', async (name) => {
+  expect(await loadedBy(`import '${name}';`)).toEqual([['client']]);
+});
+
+test('a standalone member loads no network stack', async () => {
+  expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb']]);
+  expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server']]);
+});
+
+test('with `thread`, only the worker loads the server', async () => {
+  expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([['client'], ['client', 'server', 'lmdb']]);
+});
+
+test('`shared` adds HTTP/2, and its client only if another handle is the owner', async () => {
+  const options = '{ dataDir, shared: true, thread: true }';
+  const worker = ['client', 'server', 'lmdb', 'h2 server'];
+  expect(await loadedBy(useStore(options))).toEqual([['client', 'h2 server'], worker]);
+  expect(await loadedBy(useStore(options, `await (await open(${options})).close();`))).toEqual([
+    ['client', 'h2 client', 'h2 server', 'tls'],
+    worker,
+  ]);
+});
+
+test('client ports and a cluster each load their own part of the network stack', async () => {
+  const [port] = await freePorts(1);
+  expect(await loadedBy(useStore("{ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] }"))).toEqual([
+    ['client', 'server', 'h2 server', 'ports', 'tls', 'http'],
+  ]);
+  const cluster = `{ members: { default: 'http://127.0.0.1:${port}' } }`;
+  expect(await loadedBy(useStore(`{ inMemory: true, cluster: ${cluster} }`))).toEqual([
+    ['client', 'server', 'h2 client', 'h2 server', 'peers', 'fleet', 'tls', 'http'],
+  ]);
+});
+
+/** Runs a program, and returns the parts that each thread has loaded. Threads without any are left out. */
+async function loadedBy(program: string): Promise<Part[][]> {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const source = `const dataDir = ${JSON.stringify(join(directory, 'data'))}; ${program}`;
+  // V8's coverage report lists the scripts of a thread, including those of Node.js.
+  const coverage = join(directory, 'coverage');
+  const env = { ...process.env, NODE_V8_COVERAGE: coverage };
+  await promisify(execFile)(process.execPath, ['--input-type=module', '-e', source], { cwd: root, env });
+  const threadIdOf = (file: string): number => Number(/(\d+)\.json$/.exec(file)![1]);
+  return readdirSync(coverage)
+    .sort((a, b) => threadIdOf(a) - threadIdOf(b))
+    .map((file) => partsIn(JSON.parse(readFileSync(join(coverage, file), 'utf8')).result))
+    .filter((loaded) => loaded.length > 0);
+}
+
+function partsIn(scripts: readonly { readonly url: string }[]): Part[] {
+  const names = scripts.flatMap(({ url }) => {
+    const path = url.startsWith('file:') ? fileURLToPath(url) : '';
+    if (!path.startsWith(join(root, 'dist'))) return [url];
+    return readFileSync(path, 'utf8').match(/(?<=^\/\/ )packages\/\S+$/gm) ?? [];
+  });
+  return (Object.keys(parts) as Part[]).filter((part) => names.some((name) => parts[part].test(name)));
+}
