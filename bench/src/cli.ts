@@ -18,7 +18,10 @@ const benchmarks = new Map<string, Benchmark>([
   ['memory', { summary: 'memory, disk space and startup time with many keys, watches and leases' }],
   ['space', { summary: 'bytes per value in the store, by value size, compared with etcd' }],
   ['steady-memory', { summary: 'RSS under a light load, or wakeups when idle: embedded, with `thread`, and as kvd' }],
-  ['startup', { summary: 'startup time without a saved index, with 1 and 10 million keys' }],
+  [
+    'startup',
+    { summary: 'startup without a saved index, or opening a small store compared with lmdb and node:sqlite' },
+  ],
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
   ['queue-history', { summary: 'time to list a page of completed jobs as their number grows, compared with BullMQ' }],
   ['pubsub', { summary: 'throughput and latency of pub/sub, compared with Redis' }],

@@ -37,11 +37,12 @@ export interface Store {
 }
 
 /** The part of `node:sqlite` that is used here. The type declarations of Node.js 20 lack it. */
-interface SqliteModule {
+export interface SqliteModule {
   readonly DatabaseSync: new (
     path: string,
   ) => {
     exec(sql: string): void;
+    close(): void;
     prepare(sql: string): {
       get(...values: string[]): { readonly value: string } | undefined;
       all(...values: string[]): { readonly key: string; readonly value: string }[];

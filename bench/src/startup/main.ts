@@ -1,38 +1,31 @@
 /**
- * Measures the slowest kind of startup, which has no saved index and reads every row. A member
- * starts this way if it is killed shortly after it has installed a snapshot.
+ * Measures the time and the peak RSS of a startup. Results are medians over alternating rounds.
  *
- *   npm run bench -- startup [--keys 1000000,10000000] [--value-bytes 256] [--rounds 3]
- *     [--baseline CHECKOUT] [--directory DIR] [--output DIR]
+ *   npm run bench -- startup [--load rebuild|open] [--rounds 3] [--baseline CHECKOUT]
+ *     [--keys 1000000,10000000] [--value-bytes 256] [--directory DIR] [--output DIR]
  *
- * The rows are written directly to the store, as a snapshot writes them. Startup lasts until
- * /health succeeds. --baseline alternates with the kvd of another built checkout. Results are
- * medians over the rounds. Ten million keys need 4 GB of disk space, and as much page cache.
+ * --baseline alternates with another built checkout.
+ *
+ * rebuild, the default, is the slowest kind of startup, which has no saved index and reads every row.
+ * A member starts this way if it is killed shortly after it has installed a snapshot. The rows are
+ * written directly to the store, as a snapshot writes them. Startup lasts until kvd's /health
+ * succeeds. Ten million keys need 4 GB of disk space, and as much page cache.
+ *
+ * open times a whole process that opens a store of one key, puts, gets and closes. It compares the
+ * default options, and `shared` with `thread`, with plain lmdb and `node:sqlite`, which needs
+ * Node.js 22.13 or later. All stores sync the put.
  */
-import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { count, megabytes, seconds } from '../common/format.ts';
-import { memoryOf } from '../common/processes.ts';
-import { markdownTable, median } from '../common/report.ts';
+import { choose, positiveInteger } from '../common/choose.ts';
 import { resultsDirectory, root, writeResults } from '../common/results.ts';
-import { Member } from '../servers/member.ts';
-import { writeRows } from './write-rows.ts';
-
-interface Startup {
-  readonly wallMs: number;
-  readonly cpuMs: number;
-  readonly peakBytes: number;
-}
-
-interface StartupRow extends Startup {
-  readonly checkout: string;
-  readonly keys: number;
-}
+import { measureOpen } from './open.ts';
+import { measureRebuild } from './rebuild.ts';
 
 const { values } = parseArgs({
   options: {
+    load: { type: 'string', default: 'rebuild' },
     keys: { type: 'string', default: '1000000,10000000' },
     'value-bytes': { type: 'string', default: '256' },
     rounds: { type: 'string', default: '3' },
@@ -41,52 +34,13 @@ const { values } = parseArgs({
     output: { type: 'string', default: resultsDirectory },
   },
 });
-const checkouts = values.baseline === undefined ? [root] : [resolve(values.baseline), root];
-const directory = join(values.directory, 'member');
-const options = { kind: 'kvd', directory, port: 25_896 } as const;
-const { dataDir } = new Member(options);
+const [load] = choose('load', values.load, ['rebuild', 'open']);
+const settings = {
+  checkouts: values.baseline === undefined ? [root] : [resolve(values.baseline), root],
+  roundCount: positiveInteger('--rounds', values.rounds),
+  directory: values.directory,
+};
+const sizes = { keyCounts: values.keys.split(',').map(Number), valueBytes: Number(values['value-bytes']) };
 
-const rows: StartupRow[] = [];
-for (const keys of values.keys.split(',')) rows.push(...(await measure(Number(keys))));
-const table = markdownTable(
-  ['build', 'keys', 'startup', 'CPU time', 'peak RSS (MB)'],
-  rows.map(({ checkout, keys, wallMs, cpuMs, peakBytes }) => [
-    checkout === root ? 'this checkout' : 'baseline',
-    count(keys),
-    seconds(wallMs),
-    seconds(cpuMs),
-    megabytes(peakBytes),
-  ]),
-);
+const { rows, table } = load === 'open' ? measureOpen(settings) : await measureRebuild({ ...settings, ...sizes });
 process.stdout.write(`${table}\n\nwritten to ${writeResults(values.output, { rows })}\n`);
-
-async function measure(keys: number): Promise<StartupRow[]> {
-  rmSync(directory, { recursive: true, force: true });
-  try {
-    // Creates the data directory.
-    await startAndKill(checkouts[0]!);
-    await writeRows(dataDir, { keys, valueBytes: Number(values['value-bytes']) });
-    const startups = checkouts.map((): Startup[] => []);
-    for (let round = 0; round < Number(values.rounds); round++) {
-      for (const [i, checkout] of checkouts.entries()) startups[i]!.push(await startAndKill(checkout));
-    }
-    return checkouts.map((checkout, i) => {
-      const of = (field: keyof Startup): number => median(startups[i]!.map((startup) => startup[field]));
-      return { checkout, keys, wallMs: of('wallMs'), cpuMs: of('cpuMs'), peakBytes: of('peakBytes') };
-    });
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
-}
-
-async function startAndKill(checkout: string): Promise<Startup> {
-  const program = join(checkout, 'packages', 'kvd', 'bin', 'kvd.js');
-  const member = new Member({ ...options, program });
-  rmSync(join(dataDir, 'db.index'), { force: true });
-  try {
-    const wallMs = await member.start();
-    return { wallMs, cpuMs: member.usage().cpuSeconds * 1_000, peakBytes: memoryOf(member.pid).peak };
-  } finally {
-    await member.kill();
-  }
-}
