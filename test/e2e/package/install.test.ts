@@ -236,7 +236,9 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
   test.each(['js', 'cjs'])('a .%s chunk names its packages and source files, and is indented', (extension) => {
     const dist = join(app, 'node_modules', 'quorate', 'dist');
     const files = readdirSync(dist).filter((file) => file.endsWith(`.${extension}`));
-    expect(files.filter((file) => /^src|\d\./.test(file.replace(/-[0-9a-f]{8}\./, '.')))).toEqual(extension === 'js' ? ['client2.js'] : []);
+    expect(files.filter((file) => /^src|\d\./.test(file.replace(/-[0-9a-f]{8}\./, '.')))).toEqual(
+      extension === 'js' ? ['client2.js'] : [],
+    );
     const server = readFileSync(join(dist, files.find((file) => file.startsWith('server-'))!), 'utf8');
     expect(server).toMatch(/^\/\/ packages\/server\/src\/member\.ts$/m);
     expect(server).toMatch(/^\t\treturn /m);
