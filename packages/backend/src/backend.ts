@@ -275,7 +275,7 @@ export interface Backend {
  * `db.next`.
  */
 export interface BackendFactory {
-  /** What an operator has to do instead, if {@link Backend.defragment} always rejects. */
+  /** What an operator has to run instead, if {@link Backend.defragment} always rejects. */
   readonly defragmentAdvice?: string | undefined;
   /**
    * Opens or creates a backend. Rejects with StorageError if it is already open or is not a valid

@@ -167,6 +167,6 @@ describe.each(['darwin', 'win32'] as const)('on %s', (system) => {
       for (let i = 0; i < 33; i++) await db.text.put('key/' + i, 'x'.repeat(50_000));
       process.stdin.resume();
     `;
-    await start('--input-type=module', '-e', program, dataDir).prints('then run: kvctl defrag --data-dir');
+    await start('--input-type=module', '-e', program, dataDir).prints('run: kvctl defrag --data-dir');
   });
 });

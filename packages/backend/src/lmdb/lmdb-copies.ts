@@ -43,7 +43,7 @@ export class LmdbCopies implements Copies {
     const { path, copyPath, crash, openEngine, directory, closeStore } = this.#options;
     const advice = offlineDefragmentAdvice(directory.path);
     if (advice !== undefined && closeStore === undefined)
-      throw new StorageError('backend', 'rename', `Windows cannot replace an open file; ${advice}`, { path });
+      throw new StorageError('backend', 'rename', `Windows cannot replace an open file; run ${advice}`, { path });
     await this.#assertFreeSpace(bytes);
     await removeStore(copyPath);
     const points = new CopyCrashPoints(crash);

@@ -19,10 +19,10 @@ export function assertSupportedPlatform(architecture: string = arch(), byteOrder
 }
 
 /**
- * Returns how to defragment the store in `dataDir`, or undefined if that works while it is open. On
+ * Returns what to run to defragment the store in `dataDir`, or undefined if that works while it is open. On
  * Windows, lmdb opens its files without FILE_SHARE_DELETE, so they cannot be renamed.
  */
 export function offlineDefragmentAdvice(dataDir: string): string | undefined {
   if (platform() !== 'win32') return undefined;
-  return `stop every process that uses the store, then run: kvctl defrag --data-dir "${dataDir}"`;
+  return `kvctl defrag --data-dir "${dataDir}" after stopping every process that uses the store`;
 }

@@ -19,6 +19,7 @@ export const defragCommand: Command = command({
   more: `Defragments the endpoints one at a time. Members keep serving clients while they defragment. There
 is no timeout unless --command-timeout is set. With --data-dir, no endpoint is contacted: the
 member must be stopped, or run in an application that opened the directory with shared: true.
+A member on Windows must be stopped.
 `,
   flags: {
     cluster: booleanFlag({ help: 'use the endpoints of all cluster members' }),
