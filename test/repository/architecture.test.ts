@@ -214,6 +214,17 @@ test('end-to-end tests run the published package, unless they need a seam that i
   expect(users.sort()).toEqual(Object.keys(exceptions));
 });
 
+test('no module imports a function of node:process that Windows lacks, which would fail to link there', () => {
+  const posixImport = /import [^;]*\b(?:[gs]ete?[ug]id|(?:[gs]et|init)groups)\b[^;]*from 'node:process'/;
+  const users = packageNames.flatMap((name) => {
+    const folder = join(root, 'packages', name, 'src');
+    return readdirSync(folder, { recursive: true, encoding: 'utf8' })
+      .filter((file) => file.endsWith('.ts') && posixImport.test(readFileSync(join(folder, file), 'utf8')))
+      .map((file) => `${name}/${file}`);
+  });
+  expect(users).toEqual([]);
+});
+
 describe('import cycles', () => {
   test.each(packageNames)('%s has none between files or folders', (name) => {
     expect(cyclesOf(importGraph(join(root, 'packages', name, 'src')))).toEqual([]);

@@ -1,7 +1,7 @@
 /** Keeps a directory usable by its owner when root runs a script or a command on it. */
 import { lchownSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { geteuid } from 'node:process';
+import nodeProcess from 'node:process';
 
 /**
  * Gives a file or directory that root has created to the owner of the directory that contains it.
@@ -9,7 +9,7 @@ import { geteuid } from 'node:process';
  * unless running as root.
  */
 export function inheritOwner(path: string): void {
-  if (geteuid?.() !== 0) return;
+  if (nodeProcess.geteuid?.() !== 0) return;
   try {
     const { uid, gid } = statSync(dirname(path));
     if (uid !== 0) lchownSync(path, uid, gid);

@@ -1,5 +1,5 @@
 /** Implements `shared: true`: compares the processes' options and starts the owner's replica. */
-import { geteuid } from 'node:process';
+import nodeProcess from 'node:process';
 import type { Replica } from '@quorate/fleet';
 import { type DurableOptions, knownOptions, memberConfigOf, type OpenOptions, optionPaths } from '../options.ts';
 import { DirectoryOwner } from './directory-owner.ts';
@@ -58,7 +58,7 @@ export function settingsOf(given: DurableOptions): Settings {
   const nested = (prefix: string, values: object = {}): [string, unknown][] =>
     Object.entries(values).map(([name, value]) => [`${prefix}.${name}`, value]);
   const entries = [
-    ...Object.entries({ ...member, name: memberConfigOf(options).name, 'the user id': geteuid?.() }),
+    ...Object.entries({ ...member, name: memberConfigOf(options).name, 'the user id': nodeProcess.geteuid?.() }),
     ...nested('cluster', cluster),
     ...nested('tuning', tuning),
   ].filter(([, value]) => value !== undefined);
