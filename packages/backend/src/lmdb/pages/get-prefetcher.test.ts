@@ -78,22 +78,20 @@ test('leaves the later rows of a long range to the read-ahead', async () => {
 });
 
 test.each([
-  ['the next row of a transaction', [5, 1], [5, 2], false],
-  ['the first row of the next revision', [5, 1], [6, 0], false],
-  ['a later row of the next revision', [5, 1], [6, 2], true],
-  ['a later revision', [5, 0], [7, 0], true],
-  ['the previous revision', [5, 0], [4, 0], true],
-] as const)('prefetches %s: %j then %j is %s', (_name, first, second, isPrefetched) => {
-  const rowKey = ([main, sub]: readonly [number, number]): Key =>
-    `${String.fromCharCode(main).padStart(8, '\0')}_${String.fromCharCode(sub).padStart(8, '\0')}`;
+  ['the rows of a transaction', (i: number) => [5, i], burstGetsMax],
+  ['consecutive revisions', (i: number) => [i, 0], burstGetsMax],
+  ['pairs of revisions', (i: number) => [i + (i >> 1), 0], 100],
+  ['revisions in reverse', (i: number) => [100 - i, 0], 100],
+])('leaves only a long series of later rows to the read-ahead: %s', async (_name, revisionOf, count) => {
   const read = vi.fn(() => {
     throw new Error('EIO');
   });
   const prefetcher = new GetPrefetcher(read);
-  prefetcher.beforeGet(rowKey(first));
-  read.mockClear();
-  prefetcher.beforeGet(rowKey(second));
-  expect(read.mock.calls.length > 0).toBe(isPrefetched);
+  for (let i = 0; i < 100; i++, await undefined) {
+    const numbers = revisionOf(i).map((number) => String.fromCharCode(number).padStart(8, '\0'));
+    prefetcher.beforeGet(numbers.join('_'));
+  }
+  expect(read).toHaveBeenCalledTimes(count);
 });
 
 test('follows commits', async () => {

@@ -13,11 +13,10 @@ import { RowFinder } from './row-finder.ts';
 const getsPerCheck = 64;
 /** Number of gets that are prefetched after a disk read. */
 export const prefetchedGets = 10_000;
-/** Further gets in one synchronous run belong to a long range, whose later rows gain from the kernel's read-ahead. */
+/** Further gets in one synchronous run, or of consecutive revisions, gain from the kernel's read-ahead. */
 export const burstGetsMax = 16;
-/** The positions of the last bytes of the two big-endian numbers in a row's key. */
+/** The position of the last byte of the big-endian main revision in a row's key. */
 const mainRevisionEnd = 7;
-const subRevisionEnd = 16;
 /** Enough for the top of the tree and the latest leaf. */
 const cachedPages = 32;
 /** Scratch buffer for values. For a larger value, the kernel's read-ahead is useful. */
@@ -33,6 +32,7 @@ export class GetPrefetcher {
   #burstGets = 0;
   #isOutdated = true;
   #previousKey: Key = '';
+  #consecutiveGets = 0;
 
   constructor(read: ReadAt, countDiskReads: () => number = processDiskReads) {
     this.#finder = new RowFinder(read, cachedPages);
@@ -50,8 +50,9 @@ export class GetPrefetcher {
     if (++this.#getCount % getsPerCheck === 0) this.#checkDiskReads();
     if (this.#getCount > this.#untilCount) return;
     if (this.#burstGets++ === 0) microtask(this.#endBurst);
-    if (this.#burstGets <= burstGetsMax && !isNextRow(key, this.#previousKey)) this.#prefetch(key);
+    this.#consecutiveGets = isNextRow(key, this.#previousKey) ? this.#consecutiveGets + 1 : 1;
     this.#previousKey = key;
+    if (Math.max(this.#burstGets, this.#consecutiveGets) <= burstGetsMax) this.#prefetch(key);
   }
 
   readonly #endBurst = (): void => {
@@ -76,12 +77,8 @@ export class GetPrefetcher {
   }
 }
 
-/**
- * Returns whether `key` is probably the revision after `previous`: its main or its sub revision is
- * one higher. A caller that reads rows in the order of their writes gains from the read-ahead.
- */
+/** Returns whether `key` is later than `previous`, in the same or the next main revision. */
 function isNextRow(key: Key, previous: Key): boolean {
-  const isIncrementAt = (at: number): boolean =>
-    key.charCodeAt(at) === previous.charCodeAt(at) + 1 && key.startsWith(previous.slice(0, at));
-  return isIncrementAt(subRevisionEnd) || (isIncrementAt(mainRevisionEnd) && key.charCodeAt(subRevisionEnd) === 0);
+  const mainOf = (row: Key): number => row.charCodeAt(mainRevisionEnd - 1) * 256 + row.charCodeAt(mainRevisionEnd);
+  return key > previous && ((mainOf(key) - mainOf(previous)) & 0xffff) <= 1;
 }
