@@ -119,12 +119,12 @@ export class Defragmenter implements RunningCopy {
     const sizeBytesBefore = source.sizeBytes();
     // A background copy also leaves space for a burst of writes, which can arrive between two checks.
     const marginBytes = priority === 'background' ? Math.min(source.sizeInUseBytes(), burstBytesMax) : 0;
-    // The WAL and other files keep growing, so the copy starts with twice the reserve at which it is abandoned.
-    const keptBytes = (reserves: number): number =>
+    const copyBytes = source.sizeInUseBytes() - (space.gapBytes ?? 0);
+    // The WAL and other files keep growing, so a copy that takes time starts with twice the reserve at which it is abandoned.
+    const keptBytes = (reserves: 1 | 2): number =>
       space.reserveBytes === undefined || hasOpenViews()
         ? reserves * copyReserveBytesMin + marginBytes
-        : (reserves * space.reserveBytes) / 2;
-    const copyBytes = source.sizeInUseBytes() - (space.gapBytes ?? 0);
+        : space.reserveBytes / 2 + (reserves - 1) * Math.min(copyBytes, space.reserveBytes / 2);
     const copy = await copies.create(Math.ceil(copyBytes + keptBytes(2))).catch(throwCopyError);
     let isComplete = false;
     try {

@@ -10,6 +10,7 @@
  */
 import type { Logger, Meter } from '@quorate/base';
 import type { PutRequest, RequestOp, TxnRequest } from '@quorate/proto';
+import type { DiskBudget } from './disk-budget.ts';
 
 /** Default quota: 2 GiB. */
 export const defaultQuotaBytes: number = 2 * 1024 ** 3;
@@ -131,13 +132,12 @@ export class Quota extends SpaceLimit {
   }
 }
 
-/** What a disk allows a store to have in use, and what it has in use. */
+/** Provides the current budget of a disk. */
 export interface DiskAllowance {
-  readonly budget: { readonly limitBytes: number };
-  readonly inUseBytes: number;
+  readonly budget: DiskBudget;
 }
 
-/** The quota, or the disk's limit if that is lower and the store uses a third of it. */
+/** The quota, or the disk's limit if that is lower and the store's file has reached a third of it. */
 export class QuotaOnDisk extends SpaceLimit {
   readonly #quota: Quota;
   readonly #disk: DiskAllowance;
@@ -157,9 +157,9 @@ export class QuotaOnDisk extends SpaceLimit {
   }
 
   get isDiskBound(): boolean {
-    const { limitBytes } = this.#disk.budget;
+    const { limitBytes, usage } = this.#disk.budget;
     const { quotaBytes } = this;
-    return (quotaBytes === 0 || limitBytes < quotaBytes) && this.#disk.inUseBytes >= diskFraction * limitBytes;
+    return (quotaBytes === 0 || limitBytes < quotaBytes) && usage.fileBytes >= diskFraction * limitBytes;
   }
 }
 

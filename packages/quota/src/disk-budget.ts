@@ -63,8 +63,10 @@ export interface DiskBudget {
   readonly canCompact: boolean;
   /** The free space that a defragmentation has to leave. Undefined if the free space is unknown. */
   readonly workingBytes: number | undefined;
-  /** Whether any copy of the store could fit alongside the working space. */
-  readonly canDefragment: boolean;
+  /** Whether the working space is free, which an estimate of the store's gaps needs. */
+  readonly canEstimate: boolean;
+  /** The largest copy that fits. A small one may use part of the working space. */
+  readonly copyBytesMax: number;
   /** The largest size of a file that only speeds up the member. */
   readonly optionalFileBytesMax: number;
   readonly logWindowBytesMax: number;
@@ -124,7 +126,8 @@ export function diskBudgetOf(usage: DiskUsage, previous?: DiskBudget): DiskBudge
     compactionRowsMax: Math.max(Math.floor((growthBytes + freePageBytes / 4) / removalBytes), compactionRowsMin),
     canCompact: availableBytes >= mebibyte,
     workingBytes: Number.isFinite(freeBytes) ? workingBytes : undefined,
-    canDefragment: freeBytes > workingBytes,
+    canEstimate: freeBytes > workingBytes,
+    copyBytesMax: Math.max(freeBytes - workingBytes, (freeBytes - workingBytes / 2) / 2),
     optionalFileBytesMax: fileFraction * freeBytes,
     logWindowBytesMax: Math.max(fileFraction * freeBytes, mebibyte),
     usableBytes,

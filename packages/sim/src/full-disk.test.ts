@@ -81,6 +81,18 @@ test('a store warns, rejects writes without an alarm, restarts, and continues af
   });
 });
 
+test('an emptied standalone store gives its space back', async () => {
+  const scenario = new Scenario(1, { embedded: 'standalone' });
+  const { cluster, host } = scenario;
+  await scenario.run(async () => {
+    expect(await scenario.fill()).toBe('noSpace');
+    await cluster.requests.send(host, deleteRange, everything);
+    await cluster.requests.send(host, compact, { revision: host.running!.state.store.currentRevision, physical: true });
+    await cluster.scheduler.sleep(3_000);
+    expect([scenario.usedFraction.toFixed(1), cluster.hits.get('defragAfterRename')]).toEqual(['0.0', 1]);
+  });
+});
+
 test('a burst of twice the disk gets all that fits, and no more', async () => {
   const scenario = new Scenario(1);
   await scenario.run(async () => {

@@ -12,7 +12,7 @@ import type { LiveState } from './live-state.ts';
 import type { StoreDefragmenter } from './store-defragmenter.ts';
 
 export interface AutoDefragmenterOptions {
-  readonly config: Pick<MemberConfig, 'autoDefrag' | 'compactOnNoSpace'>;
+  readonly config: Pick<MemberConfig, 'autoDefrag' | 'compactOnNoSpace' | 'embedded'>;
   readonly runtime: Pick<Runtime, 'clock' | 'logger' | 'meter' | 'onFatal' | 'spaceNotices'>;
   readonly live: Pick<LiveState, 'current' | 'isReceivingSnapshot' | 'stopping'>;
   readonly quota: SpaceLimit;
@@ -120,9 +120,9 @@ export class AutoDefragmenter {
   #startIfChanged(): void {
     const { disk, live, onIdle, quota, runtime } = this.#options;
     if (!this.#isEnabled || quota.limitBytes === 0 || this.isBusy || live.current === undefined) return;
-    // An estimate pins pages, so concurrent commits would grow the file into the WAL's space.
-    if (disk?.budget.canDefragment === false) return;
     const { backend, store } = live.current;
+    // An estimate pins pages, so concurrent commits would grow the file into the WAL's space.
+    if (disk?.budget.canEstimate === false && this.#releasableBytes() === 0) return;
     if (!this.#staysInUse(backend) || runtime.clock.nowMs() < (this.#retryAtMs ?? 0)) return;
     const last = this.#estimated;
     const inUseBytes = backend.sizeInUseBytes();
@@ -144,7 +144,7 @@ export class AutoDefragmenter {
     const { clock, logger } = runtime;
     const worthBytes = worthFraction * quota.limitBytes;
     const gapBytes = await backend.estimateGapBytes(clock);
-    if (gapBytes - this.#errorBytes < worthBytes) return;
+    if (Math.max(gapBytes - this.#errorBytes, this.#releasableBytes()) < worthBytes) return;
     this.#estimated = undefined;
     if (!this.#staysInUse(backend)) return;
     const sizeInUseBytes = backend.sizeInUseBytes();
@@ -162,6 +162,20 @@ export class AutoDefragmenter {
       if (!(error instanceof DefragmentError)) throw error;
       if (this.#staysInUse(backend)) this.#failed(error, clock.nowMs() - startedMs);
     }
+  }
+
+  /**
+   * Returns the free pages of a mostly empty file on a small disk, if a copy fits. They take the
+   * space that a later, larger copy would need.
+   */
+  #releasableBytes(): number {
+    const { config, disk, live, quota } = this.#options;
+    if (disk === undefined || !quota.isDiskBound || config.embedded !== 'standalone') return 0;
+    const { backend, store } = live.current ?? {};
+    if (backend === undefined || backend.hasOpenViews || store?.isCompacting === true) return 0;
+    const inUseBytes = backend.sizeInUseBytes();
+    const freePageBytes = backend.sizeBytes() - inUseBytes;
+    return inUseBytes < Math.min(freePageBytes, disk.budget.copyBytesMax) ? freePageBytes : 0;
   }
 
   /** Returns false if `backend` is closed, or is about to be closed or replaced. */

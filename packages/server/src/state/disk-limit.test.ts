@@ -97,7 +97,7 @@ test('free pages stop counting when the file grows despite them, until more are 
 test('free pages stop counting as soon as the file enters the working space', async () => {
   await limitWith({ free: 14, file: 75, inUse: 70 });
   await limitWith({ free: 12, file: 77 });
-  expect([disk.admits(anyPut, 300), disk.budget.canDefragment]).toEqual([false, false]);
+  expect([disk.admits(anyPut, 300), disk.budget.canEstimate]).toEqual([false, false]);
 });
 
 test('a large write fits a mostly empty file if the WAL has space for it', async () => {

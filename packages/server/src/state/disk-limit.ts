@@ -42,10 +42,6 @@ export class DiskLimit {
     return this.#budget;
   }
 
-  get inUseBytes(): number {
-    return this.#options.state()?.backend.sizeInUseBytes() ?? 0;
-  }
-
   /** Whether further writes have to wait for a measurement. */
   get isBacklogged(): boolean {
     return this.#inFlightBytes > this.#budget.inFlightBytesMax;
@@ -54,7 +50,7 @@ export class DiskLimit {
   /** Returns whether `request`, which may add `cost` bytes and the tombstones of its deletes, fits. */
   admits(request: InternalRaftRequest, cost: number): boolean {
     const budget = this.#budget;
-    if (cost > 0 && (cost > budget.writeBytesMax || this.inUseBytes + cost >= budget.limitBytes)) return false;
+    if (cost > 0 && (cost > budget.writeBytesMax || this.#inUseBytes + cost >= budget.limitBytes)) return false;
     const tombstoneBytes = this.#tombstoneBytesOf(request);
     return tombstoneBytes === 0 || tombstoneBytes + this.#inFlightBytes <= budget.deleteBytesMax(tombstoneBytes);
   }
@@ -137,12 +133,16 @@ export class DiskLimit {
     const keyCount = store?.keyCount ?? 0;
     // A file system that cannot report its free space must not fail writes.
     const freeBytes = await measureFreeBytes().catch(() => Number.POSITIVE_INFINITY);
-    const { inUseBytes } = this;
+    const inUseBytes = this.#inUseBytes;
     this.#measuredMs = clock.nowMs();
     this.#appliedBytes -= appliedBytes;
     this.#inFlightBytes -= appliedBytes;
     const usage = { freeBytes, fileBytes, inUseBytes, copyBytes, hasViews, keyCount, segmentBytes };
     this.#budget = diskBudgetOf(usage, this.#budget);
+  }
+
+  get #inUseBytes(): number {
+    return this.#options.state()?.backend.sizeInUseBytes() ?? 0;
   }
 
   #tombstoneBytesOf(request: InternalRaftRequest): number {
