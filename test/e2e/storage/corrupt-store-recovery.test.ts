@@ -121,6 +121,8 @@ describe('a member whose store is corrupted while it runs', () => {
     'detects it by scrubbing and exits, while the others continue',
     async () => {
       const [one, two, corrupted] = await filled('--scrub-interval', '200ms');
+      // A lagging member could get a snapshot, which would replace the corrupted store.
+      await expectCaughtUp([one, two, corrupted]);
       corruptStore(corrupted.options.directory, 'value', needle);
       expect(await corrupted.exited()).toBe(3);
       expect(corrupted.log()).toContain('row does not match its checksum');
