@@ -65,7 +65,7 @@ import { WatchServer } from './services/watch-server.ts';
 import type { MemberData } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { AutoDefragmenter } from './state/auto-defragmenter.ts';
-import { DiskLimit } from './state/disk-limit.ts';
+import { DiskLimit, type DiskLimitOptions } from './state/disk-limit.ts';
 import { HistoryCompactor } from './state/history-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
 import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts';
@@ -177,7 +177,7 @@ export class Member implements MemberServices {
     const { memory } = runtime;
     memory?.observe(meter);
     this.memory = memory;
-    const disk = diskLimitOf(config, runtime, () => live.current);
+    const disk = diskLimitOf(config, runtime, { state: () => live.current, log: () => consensus.rawNode });
     const live: LiveState = new LiveState({
       config,
       runtime,
@@ -188,7 +188,14 @@ export class Member implements MemberServices {
     });
     const state = (): StateMachine => live.state;
     const historyReaders = new HistoryReaders(clock, () => live.watches.oldestMissed());
-    const consensus = new Consensus({ config, runtime, recovered: data, state: live, historyReaders, diskLimit: disk });
+    const consensus: Consensus = new Consensus({
+      config,
+      runtime,
+      recovered: data,
+      state: live,
+      historyReaders,
+      diskLimit: disk,
+    });
     const { headers, leadership, proposals, reads } = consensus;
     this.headers = headers;
     this.leadership = leadership;
@@ -653,10 +660,10 @@ export class Member implements MemberServices {
 function diskLimitOf(
   { walSegmentBytes: segmentBytes }: MemberConfig,
   { clock, disk, limitsToDisk }: Runtime,
-  state: () => StateMachine | undefined,
+  parts: Pick<DiskLimitOptions, 'log' | 'state'>,
 ): DiskLimit | undefined {
   if (limitsToDisk !== true) return undefined;
-  return new DiskLimit({ clock, segmentBytes, state, freeBytes: () => disk.freeBytes() });
+  return new DiskLimit({ ...parts, clock, segmentBytes, freeBytes: () => disk.freeBytes() });
 }
 
 /** Builds the gate for writes that need space, and the compactor that frees it. Only `quota` raises the alarm. */
@@ -695,8 +702,8 @@ function enforceQuota(
     isServing: () => live.isServing,
     state: () => live.state,
     propose,
-    freeSpace: (shortage) => {
-      const isCompacting = compactor.freeSpace(shortage);
+    freeSpace: (shortage, cost) => {
+      const isCompacting = compactor.freeSpace(shortage, cost);
       return defragmenter.freeSpace() || isCompacting;
     },
     withheldBytes: () => defragmenter.withheldBytes,

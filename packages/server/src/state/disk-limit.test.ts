@@ -11,11 +11,13 @@ let sizes: { free: number; file: number; inUse: number; copy: number };
 let keyCount: number;
 let hasOpenViews: boolean;
 let commits: Record<'commitDurably' | 'untilDurable', () => Promise<number>>;
+let log: { appliedIndex: number; lastIndex: number };
 let disk: DiskLimit;
 
 beforeEach(() => {
   [sizes, keyCount, hasOpenViews] = [{ free: 1_000, file: 0, inUse: 0, copy: 0 }, 0, false];
   commits = { commitDurably: async () => 0, untilDurable: async () => 0 };
+  log = { appliedIndex: 10, lastIndex: 11 };
   const visitSizes = (_key: string, _end: string, visit: (keyBytes: number) => void): void => {
     for (let i = 0; i < keyCount; i++) visit(20);
   };
@@ -32,6 +34,7 @@ beforeEach(() => {
   disk = new DiskLimit({
     clock: new ManualClock(),
     segmentBytes: 4 * MiB,
+    log: () => log,
     freeBytes: async () => sizes.free * MiB,
     state: state as unknown as DiskLimitOptions['state'],
   });
@@ -81,10 +84,26 @@ test('writes stay in flight until a measurement follows their response', async (
   const release = disk.reserve(anyPut, 7 * MiB)!;
   await disk.measure();
   expect(disk.isBacklogged).toBe(true);
-  release();
+  release(false);
   expect(disk.isBacklogged).toBe(true);
   await disk.measure();
   expect(disk.isBacklogged).toBe(false);
+});
+
+test.each([
+  ['applied', { appliedIndex: 11, lastIndex: 20 }],
+  ['overwritten', { appliedIndex: 10, lastIndex: 10 }],
+])('a write that timed out stays in flight until its entry is %s', async (_outcome, later) => {
+  await limitWith({ free: 100, file: 900, inUse: 900 });
+  disk.reserve(anyPut, 7 * MiB)!(true);
+  const isBacklogged = async (): Promise<boolean> => {
+    disk.check();
+    await disk.measure();
+    return disk.isBacklogged;
+  };
+  expect(await isBacklogged()).toBe(true);
+  log = later;
+  expect(await isBacklogged()).toBe(false);
 });
 
 test('free pages stop counting when the file grows despite them, until more are freed', async () => {
@@ -123,7 +142,7 @@ test.each(['backlog', 'confirmation'])('a %s does not wait for the commit interv
   const commit = new Promise<number>(() => {});
   commits.untilDurable = () => commit;
   commits.commitDurably = vi.fn(() => commit);
-  disk.reserve(anyPut, 300)!();
+  disk.reserve(anyPut, 300)!(false);
   disk.check();
   expect(commits.commitDurably).not.toHaveBeenCalled();
   if (cause === 'backlog') disk.reserve(anyPut, 7 * MiB);

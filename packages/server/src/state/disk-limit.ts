@@ -15,6 +15,7 @@ export interface DiskLimitOptions {
   readonly segmentBytes: number;
   /** Returns undefined while no state machine is open. */
   readonly state: () => Pick<StateMachine, 'backend' | 'commits' | 'store'> | undefined;
+  readonly log: () => { readonly appliedIndex: number; readonly lastIndex: number };
 }
 
 const idleIntervalMs = 1_000;
@@ -31,6 +32,9 @@ export class DiskLimit {
   /** The cost of the writes that the budget does not reflect, and the part of it that has been applied. */
   #inFlightBytes = 0;
   #appliedBytes = 0;
+  /** The part that has failed. After a timeout, its entries may still be in the log, up to that index. */
+  #failedBytes = 0;
+  #failedIndex = 0;
   readonly #tombstoneBytes = new WeakMap<InternalRaftRequest, number>();
 
   constructor(options: DiskLimitOptions) {
@@ -56,12 +60,15 @@ export class DiskLimit {
   }
 
   /** Counts an admitted write as in flight. Returns the function to call, once, on its response or error. */
-  reserve(request: InternalRaftRequest, cost: number): (() => void) | undefined {
+  reserve(request: InternalRaftRequest, cost: number): ((hasFailed: boolean) => void) | undefined {
     const bytes = cost + this.#tombstoneBytesOf(request);
     if (bytes === 0) return undefined;
     this.#inFlightBytes += bytes;
-    return () => {
-      this.#appliedBytes += bytes;
+    return (hasFailed) => {
+      if (hasFailed) {
+        this.#failedBytes += bytes;
+        this.#failedIndex = this.#options.log().lastIndex;
+      } else this.#appliedBytes += bytes;
     };
   }
 
@@ -88,6 +95,7 @@ export class DiskLimit {
 
   /** Starts a measurement if one is due. Cheap enough to call on every tick, and whenever writes wait. */
   check(): void {
+    if (this.#failedBytes > 0) this.#settleFailed();
     if (this.isBacklogged) this.#commitApplied();
     if (this.#running !== undefined) return;
     const isChanging = this.#appliedBytes > 0 || this.#options.state()?.store.isCompacting === true;
@@ -103,6 +111,14 @@ export class DiskLimit {
       return this.measure();
     });
     return this.#next;
+  }
+
+  /** Counts the failed writes as applied once the log holds none of their entries unapplied. */
+  #settleFailed(): void {
+    const { appliedIndex, lastIndex } = this.#options.log();
+    if (appliedIndex < Math.min(this.#failedIndex, lastIndex)) return;
+    this.#appliedBytes += this.#failedBytes;
+    this.#failedBytes = 0;
   }
 
   /** Spares waiting writes the commit interval. The commit schedule reports a failed commit. */

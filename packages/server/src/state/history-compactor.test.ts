@@ -8,7 +8,8 @@ test.each([
   ['clustered', 'disk', 200, false],
   ['clustered', 'disk', 400, true],
   ['clustered', 'quota', 50, true],
-  ['standalone', 'disk', 50, true],
+  ['standalone', 'disk', 50, false],
+  ['standalone', 'disk', 100, true],
 ] as const)(
   'a %s member that is 300 bytes short of %s and has %i bytes of history compacts: %s',
   (embedded, shortage, historyBytes, compacts) => {

@@ -44,6 +44,8 @@ const expediteFactor = 1.5;
  * Minimum fraction of the quota that history must use for compacting half of it to be worthwhile.
  */
 const worthFraction = 0.1;
+/** The pages that a compaction frees can be this much larger than the history in them. */
+const pageGainMax = 4;
 /** How long compaction runs without pauses after writes have waited for it. */
 const urgentMs = 1_000;
 const retryMs = 1_000;
@@ -86,14 +88,14 @@ export class HistoryCompactor {
    * Frees space for waiting writes by compacting half of the history, or all of it if it is small.
    * Returns false if there is nothing to compact.
    */
-  freeSpace(shortage: Shortage): boolean {
+  freeSpace(shortage: Shortage, cost = 0): boolean {
     const { config, disk, runtime, live } = this.#options;
     if (!live.isServing || !config.compactOnNoSpace || disk?.budget.canCompact === false) return false;
     const { store } = live.state;
     if (!this.#isBusy(store)) {
       const history = historyOf(store);
       if (history.count === 0 || store.compactRevision >= store.currentRevision) return false;
-      if (shortage === 'disk' && !this.#mayCompactForDisk(history)) return false;
+      if (shortage === 'disk' && !this.#mayCompactForDisk(history, cost)) return false;
       const count = this.#isWorthCompacting(history) ? Math.ceil(history.count / 2) : history.count;
       this.#compact(store, Math.max(store.revisionOfHistory(count), store.compactRevision + 1));
     }
@@ -112,15 +114,15 @@ export class HistoryCompactor {
     const count = this.#limit === undefined ? 0 : excessOf(history, this.#limit);
     if (count > 0 || hasSpace || !this.#options.config.compactOnNoSpace || !this.#isWorthCompacting(history))
       return count;
-    if (this.#options.quota.isDiskBound && !this.#mayCompactForDisk(history)) return 0;
+    if (this.#options.quota.isDiskBound && !this.#mayCompactForDisk(history, 0)) return 0;
     return Math.ceil(history.count / 2);
   }
 
-  /** Whether this member's disk justifies a compaction, which takes the history from all other members too. */
-  #mayCompactForDisk(history: History): boolean {
+  /** Whether a compaction can help a write of `cost` onto this member's disk. In a cluster, all members lose the history. */
+  #mayCompactForDisk(history: History, cost: number): boolean {
     const { config, live, quota } = this.#options;
-    if (config.embedded === 'standalone') return true;
-    const deficitBytes = live.state.backend.sizeInUseBytes() - quota.limitBytes;
+    const deficitBytes = Math.max(live.state.backend.sizeInUseBytes() - quota.limitBytes, 0) + cost;
+    if (config.embedded === 'standalone') return pageGainMax * history.sizeBytes > deficitBytes;
     return this.#isWorthCompacting(history) && history.sizeBytes > deficitBytes;
   }
 

@@ -28,8 +28,8 @@ export interface SpaceGateOptions {
   readonly state: () => Pick<StateMachine, 'alarms' | 'backend' | 'members' | 'store'>;
   /** Proposes `request` and calls `done` with its result or error. */
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
-  /** Starts or continues a compaction or defragmentation. Returns false if no space can be freed. */
-  readonly freeSpace: (shortage: Shortage) => boolean;
+  /** Starts or continues a compaction or defragmentation. Returns false if no space can be freed for a write of `cost`. */
+  readonly freeSpace: (shortage: Shortage, cost?: number) => boolean;
   /** Returns the part of the quota that writes have to wait for, so that they do not outrun a defragmentation. */
   readonly withheldBytes?: () => number;
   /** Returns the bytes that the running defragmentation will free. A write may use them once its wait has ended. */
@@ -122,8 +122,9 @@ export class SpaceGate {
     if (this.#isChangingAlarm) return;
     // Writes that wait only for withheld space are no reason to discard history.
     const lacksSpace = isRaised || [...this.#waiting.keys()].some(({ cost }) => !this.#fits(cost));
-    const lacksDisk = [...this.#waiting.keys()].some((write) => !this.#fitsDisk(write));
-    if (!(lacksSpace || lacksDisk) || freeSpace(lacksSpace ? 'quota' : 'disk')) {
+    const withoutDisk = [...this.#waiting.keys()].filter((write) => !this.#fitsDisk(write));
+    const leastCost = withoutDisk.reduce((least, { cost }) => Math.min(least, cost), Number.POSITIVE_INFINITY);
+    if (lacksSpace ? freeSpace('quota') : withoutDisk.length === 0 || freeSpace('disk', leastCost)) {
       this.#take((write, { sinceMs }) => this.#hasTimedOut(write, sinceMs)).forEach(this.#reject);
     } else if (isRaised) {
       this.#take().forEach(this.#reject);

@@ -232,7 +232,7 @@ function proposeAdmitted(
   try {
     access.propose(call, request, release === undefined ? reply : new NotifyingReply(reply, release));
   } catch (error) {
-    release?.();
+    release?.(false);
     throw error;
   }
 }

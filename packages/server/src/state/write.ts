@@ -75,31 +75,31 @@ export class Write {
 export class NotifyingReply implements Reply<unknown> {
   readonly takesMessages: boolean;
   private readonly reply: Reply<unknown>;
-  private readonly onReply: () => void;
+  private readonly onReply: (hasFailed: boolean) => void;
 
-  constructor(reply: Reply<unknown>, onReply: () => void) {
+  constructor(reply: Reply<unknown>, onReply: (hasFailed: boolean) => void) {
     this.takesMessages = reply.takesMessages === true;
     this.reply = reply;
     this.onReply = onReply;
   }
 
   ok(response: unknown): void {
-    this.onReply();
+    this.onReply(false);
     this.reply.ok(response);
   }
 
   encoded(bytes: Buffer): void {
-    this.onReply();
+    this.onReply(false);
     this.reply.encoded(bytes);
   }
 
   pieces(pieces: readonly Buffer[]): void {
-    this.onReply();
+    this.onReply(false);
     this.reply.pieces(pieces);
   }
 
   fail(error: unknown): void {
-    this.onReply();
+    this.onReply(true);
     this.reply.fail(error);
   }
 }
