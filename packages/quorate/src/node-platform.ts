@@ -44,6 +44,7 @@ export const nodePlatform: Platform = {
   clock: nodeClock,
   random: nodeRandom,
   hostname,
+  resolvePath: resolve,
   checkLocation: warnOfBuildOutput,
   openStorage: (options) => (options.inMemory === true ? Promise.resolve(memoryStorage) : lockDirectory(options)),
   shareStorage,
@@ -83,7 +84,7 @@ const memoryStorage: ExclusiveStorage = {
 };
 
 async function lockDirectory(options: DurableOptions): Promise<ExclusiveStorage> {
-  const path = resolve(options.dataDir);
+  const path = options.dataDir;
   const made = missingDirectories(path);
   const directory = await acquireDataDir(path, nodeClock, undefined, sharingAdvice);
   const abandon = async (): Promise<void> => {
@@ -110,9 +111,8 @@ async function borrowDirectory(reference: DataDirReference, options: OpenOptions
 }
 
 async function shareStorage(...[options, logs, start]: Parameters<Platform['shareStorage']>): Promise<SharedDirectory> {
-  const path = resolve(options.dataDir);
   const { SharedDataDir } = await loadSharing();
-  const dataDir = await SharedDataDir.open(path, nodeClock);
+  const dataDir = await SharedDataDir.open(options.dataDir, nodeClock);
   const { socket } = dataDir;
   return {
     dial: async () => ((await socket.exists()) ? ownerChannel(socket) : undefined),

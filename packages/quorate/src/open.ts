@@ -67,12 +67,18 @@ export async function openOn(
   const limits = { clock: platform.clock, signals, timeoutMs, timeoutError };
   try {
     return await withSignal(limits, (stop) =>
-      openUntil(withOwnMember(options, platform.hostname()), { platform, stop, onWait }),
+      openUntil(withOwnMember(withAbsolutePath(options, platform), platform.hostname()), { platform, stop, onWait }),
     );
   } catch (error) {
     // An unusable certificate file is an invalid option.
     throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : withNeededSpace(error, options);
   }
+}
+
+/** The working directory can change while the member's code loads. */
+function withAbsolutePath(options: OpenOptions, { resolvePath }: Platform): OpenOptions {
+  if (options.inMemory === true || resolvePath === undefined) return options;
+  return { ...options, dataDir: resolvePath(options.dataDir) };
 }
 
 /** Adds the free space that a startup needs to the error of a full disk. Returns other errors unchanged. */

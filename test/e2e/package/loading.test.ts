@@ -66,6 +66,20 @@ test('client ports and a cluster each load their own part of the network stack',
   ]);
 });
 
+test.for(['', ', shared: true'])('open({ dataDir%s }) resolves its path before it loads anything', async (options) => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const program = `import { mkdirSync } from 'node:fs';
+    import { open } from 'quorate';
+    process.chdir(process.argv[1]);
+    mkdirSync('later');
+    const opening = open({ dataDir: 'data'${options} });
+    process.chdir('later');
+    await (await opening).close();`;
+  await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program, directory], { cwd: root });
+  expect([readdirSync(directory), readdirSync(join(directory, 'later'))]).toEqual([['data', 'later'], []]);
+});
+
 /** Runs a program, and returns the parts that each thread has loaded. Threads without any are left out. */
 async function loadedBy(program: string): Promise<Part[][]> {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));

@@ -20,6 +20,8 @@ export interface Platform {
   hostname(): string;
   /** Resolves the names in `cluster.join`. Default: the system's resolver. */
   readonly lookup?: HostLookup;
+  /** Makes a path absolute. Default: paths do not depend on a working directory. */
+  resolvePath?(path: string): string;
   /** Warns if the data directory is in a place where its data will be lost. */
   checkLocation?(dataDir: string, logger: Logger): void;
   /** Locks the data directory, creating it if necessary. Rejects with StorageError. */
