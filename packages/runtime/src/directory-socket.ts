@@ -60,6 +60,8 @@ export class SocketPath {
   readonly #pipePrefix: string | undefined;
   /** A temporary directory with a link to the data directory, if the address needs one. */
   readonly #links: string | undefined;
+  /** The last pipe that denied access. Only a connection attempt reveals that. */
+  #denied: { readonly address: string | undefined; readonly error: Error } | undefined;
 
   /** Throws StorageError if the directory cannot be opened. */
   constructor(dataDir: string) {
@@ -73,7 +75,12 @@ export class SocketPath {
     if (pipePrefix !== undefined) {
       this.address = join(root, socketName);
       this.#pipePrefix = pipePrefix;
-      this.connector = (onData) => dialPipe(this.#currentPipe(pipePrefix), onData);
+      this.connector = (onData) => {
+        const pipe = this.#currentPipe(pipePrefix);
+        return dialPipe(pipe, onData).once('error', (error) => {
+          if (hasCode(error, 'EPERM')) this.#denied = { address: pipe?.address, error };
+        });
+      };
       return;
     }
     const isTooLong = (): boolean => Buffer.byteLength(join(root, socketName)) > addressBytesMax;
@@ -89,7 +96,7 @@ export class SocketPath {
 
   /** Returns whether the socket exists. Throws StorageError if it belongs to another user. */
   async exists(): Promise<boolean> {
-    if (this.#pipePrefix !== undefined) return this.#currentPipe(this.#pipePrefix) !== undefined;
+    if (this.#pipePrefix !== undefined) return this.#pipeExists(this.#pipePrefix);
     try {
       await access(this.address, constants.W_OK);
       return true;
@@ -148,6 +155,14 @@ export class SocketPath {
   close(): void {
     this.directory.close();
     if (this.#links !== undefined) rmSync(this.#links, { recursive: true, force: true });
+  }
+
+  #pipeExists(prefix: string): boolean {
+    const pipe = this.#currentPipe(prefix);
+    if (pipe === undefined || pipe.address !== this.#denied?.address) return pipe !== undefined;
+    const reason =
+      'its owner runs as another user or as administrator; run all of its processes as one user, and with the same privileges';
+    throw new StorageError('data-dir', 'open', reason, { path: this.directory.path }, this.#denied.error);
   }
 
   /** Ignores the file of a crashed owner, whose pipe name any user can claim. */

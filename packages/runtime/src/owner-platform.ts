@@ -55,8 +55,8 @@ const platforms: Partial<Record<NodeJS.Platform, OwnerPlatform>> = {
   // O_EXLOCK and O_NONBLOCK, from sys/fcntl.h.
   darwin: { ...unix, exclusiveOpen: { file: undefined, flags: 0x20 | 0x4, busyCode: 'EAGAIN' } },
   win32: {
-    // Other programs cannot read this file. Build tools and copies already skip its directory.
-    exclusiveOpen: { file: `${lockDirectoryName}/held`, flags: 0x1000_0000, busyCode: 'EBUSY' },
+    // Other programs cannot read this file. File watchers, such as Vite's, would fail on it, but ignore a name that ends in ~.
+    exclusiveOpen: { file: `${lockDirectoryName}/held~`, flags: 0x1000_0000, busyCode: 'EBUSY' },
     socketBytesMax: 0,
     namePrefix: pipePrefix,
     isNameHostWide: true,

@@ -107,7 +107,8 @@ describe.each(['darwin', 'win32'] as const)('on %s', (system) => {
     // Releases before 0.15.0 check only these.
     const { dev, ino } = statSync(dataDir);
     if (system === 'win32') await expect(listenOnPipe(`quorate-${dev}-${ino}`)).rejects.toThrow('EADDRINUSE');
-    else expect(readdirSync(join(dataDir, 'lock.tmp'))).toHaveLength(1);
+    // File watchers cannot open the file of Windows, and skip it because of its name.
+    expect(readdirSync(join(dataDir, 'lock.tmp'))).toEqual([system === 'win32' ? 'held~' : expect.any(String)]);
     await owner.kill();
     expect(await contend(dataDir)).toBe('opened\n');
   });
@@ -157,6 +158,15 @@ describe.each(['darwin', 'win32'] as const)('on %s', (system) => {
     await expect(node(...kvctl, 'get', 'key')).rejects.toThrow('no process has opened');
     await hold(options);
     expect(onConnection).not.toHaveBeenCalled();
+  });
+
+  test('open rejects if the pipe of the owner denies access', async () => {
+    const options = { dataDir: join(home, 'elevated'), shared: true };
+    await hold(options);
+    const program = `process.env.QUORATE_TEST_PIPES = 'denied'; ${holding}`;
+    await expect(node('--input-type=module', '-e', program, JSON.stringify(options))).rejects.toThrow(
+      'as administrator',
+    );
   });
 
   test('a store that is filling up recommends offline defragmentation', async () => {

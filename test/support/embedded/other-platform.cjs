@@ -56,7 +56,19 @@ function emulatePipes() {
     return listen.call(this, translate(options), ...rest);
   };
   const { connect } = net;
-  net.connect = (options, ...rest) => connect(translate(options), ...rest);
+  net.connect = (options, ...rest) => {
+    if (process.env.QUORATE_TEST_PIPES !== 'denied') return connect(translate(options), ...rest);
+    return new net.Socket().destroy(failure('EPERM'));
+  };
+}
+
+/** With libuv 1.49 and 1.50, a path has another device than its descriptor. */
+function emulateDevices() {
+  const { statSync } = fs;
+  fs.statSync = (path, options) => {
+    const stats = statSync(path, options);
+    return options?.bigint && stats ? Object.assign(stats, { dev: 0n }) : stats;
+  };
 }
 
 /** A store that is open can be neither renamed nor replaced. */
@@ -85,6 +97,7 @@ if (system === 'darwin') {
 } else {
   emulateExclusiveOpen(0x1000_0000, 'EBUSY');
   emulatePipes();
+  emulateDevices();
   emulateOpenStores();
 }
 require('node:module').syncBuiltinESMExports();

@@ -170,7 +170,8 @@ function descriptorPath(fd: number): string | undefined {
 function names(path: string, directory: BigIntStats): boolean {
   try {
     const { dev, ino } = statSync(path, { bigint: true });
-    return dev === directory.dev && ino === directory.ino;
+    // On Windows, libuv 1.49 and 1.50 report different devices for a path and for its descriptor.
+    return (dev === directory.dev || platform() === 'win32') && ino === directory.ino;
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'ENOENT' || code === 'ENOTDIR') return false;
