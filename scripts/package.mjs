@@ -193,9 +193,10 @@ function checkNodeFirst({ format }, bundle) {
  */
 function requireBuiltIns({ format }, bundle) {
   if (format !== 'es') return;
-  const namedImport = /^import \{ (.*) \} from "(node:.*)";$/gm;
-  rewriteChunks('require the built-ins', bundle, namedImport, ([, names, module]) => {
-    return `const { ${names.replaceAll(' as ', ': ')} } = builtIn$("${module}");`;
+  const namedImport = /^import (?:(\S+), )?\{ (.*) \} from "(node:.*)";$/gm;
+  rewriteChunks('require the built-ins', bundle, namedImport, ([, whole, names, module]) => {
+    const builtIn = `builtIn$("${module}")`;
+    return `const ${whole === undefined ? '' : `${whole} = ${builtIn}, `}{ ${names.replaceAll(' as ', ': ')} } = ${builtIn};`;
   });
   for (const chunk of Object.values(bundle))
     if (chunk.code.includes('builtIn$(')) chunk.code = builtInLoader + chunk.code;

@@ -80,6 +80,19 @@ test.for(['', ', shared: true'])('open({ dataDir%s }) resolves its path before i
   expect([readdirSync(directory), readdirSync(join(directory, 'later'))]).toEqual([['data', 'later'], []]);
 });
 
+test('no chunk imports a name from a built-in, which fails to link on a runtime that lacks it', () => {
+  const chunks = readdirSync(join(root, 'dist')).filter((file) => file.endsWith('.js'));
+  const imports = chunks.flatMap(
+    (file) => readFileSync(join(root, 'dist', file), 'utf8').match(/^import .*\{.* from "node:(?!module).*/gm) ?? [],
+  );
+  expect([chunks.length > 0, imports]).toEqual([true, []]);
+});
+
+test('a store opens on a runtime without process.resourceUsage', async () => {
+  const program = `delete process.resourceUsage; ${useStore('{ dataDir }').replace("import { open } from 'quorate'", "const { open } = await import('quorate')")}`;
+  expect(await loadedBy(program)).toEqual([['client', 'server', 'lmdb']]);
+});
+
 /** Runs a program, and returns the parts that each thread has loaded. Threads without any are left out. */
 async function loadedBy(program: string): Promise<Part[][]> {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));

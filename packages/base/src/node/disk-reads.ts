@@ -1,8 +1,9 @@
 /** Tells whether this process reads from disk or only from the page cache. */
-import { resourceUsage } from 'node:process';
+import nodeProcess from 'node:process';
 
 /** Returns a number that grows when this process reads from disk. Some file systems count only the page faults. */
 export function processDiskReads(): number {
-  const { fsRead, majorPageFault } = resourceUsage();
+  // Older releases of Deno have no such function.
+  const { fsRead = 0, majorPageFault = 0 } = nodeProcess.resourceUsage?.() ?? {};
   return fsRead + majorPageFault;
 }
