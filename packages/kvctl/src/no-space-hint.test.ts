@@ -33,7 +33,7 @@ test('on Windows, says that the store must be stopped for defragmentation', () =
   const platform = vi.spyOn(process, 'platform', 'get').mockReturnValue('win32');
   onTestFinished(() => platform.mockRestore());
   expect(noSpaceHint({ dataDir: 'data' })).toContain(
-    '  kvctl defrag --data-dir "data"    # while the application is stopped\n',
+    '  kvctl defrag --data-dir "data"    # while the application is stopped; then restart it\n',
   );
   expect(noSpaceHint({})).toContain('stop it and run: kvctl defrag --data-dir');
 });

@@ -41,7 +41,7 @@ function defragmentStep(kvctl: ByteString, { dataDir }: Partial<Globals>): ByteS
   const online = `${kvctl} ${dataDir ? 'defrag' : 'defrag --cluster'}`;
   if (platform() !== 'win32') return online;
   return dataDir
-    ? `kvctl defrag --data-dir "${dataDir}"    # while the application is stopped`
+    ? `kvctl defrag --data-dir "${dataDir}"    # while the application is stopped; then restart it`
     : `${online}    # for a member on Windows, stop it and run: kvctl defrag --data-dir <directory>`;
 }
 
