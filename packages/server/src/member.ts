@@ -264,7 +264,8 @@ export class Member implements MemberServices {
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
     const notices = runtime.spaceNotices?.logger ?? logger;
     const memoryGate = memory && new MemoryGate({ ...calls, memory, notices });
-    const writes = new WriteQueues({ ...calls, maxTxnOps, space, disk, memory: memoryGate });
+    const timeoutMs = requestTimeoutMs(config);
+    const writes = new WriteQueues({ ...calls, maxTxnOps, timeoutMs, space, disk, memory: memoryGate });
     this.kv = new KvServer({
       ...calls,
       maxTxnOps,
@@ -275,7 +276,6 @@ export class Member implements MemberServices {
       listThreads,
       memory,
     });
-    const timeoutMs = requestTimeoutMs(config);
     this.leases = new LeaseServer({ ...calls, keeper, peers, writes, electionMs, timeoutMs });
     const { watchProgressIntervalMs: progressIntervalMs } = config;
     this.watch = new WatchServer({ ...calls, hub: live.watches, maxRequestBytes, progressIntervalMs });

@@ -124,6 +124,20 @@ test("one member's full disk leaves the others writable", async () => {
   });
 });
 
+test('without a quorum, writes that wait for the disk time out', async () => {
+  const scenario = new Scenario(3);
+  const { cluster } = scenario;
+  for (const member of cluster.members) member.capacityBytes = capacityBytes;
+  await scenario.run(async () => {
+    const leader = cluster.members.find(({ running }) => running!.leadership.isLeader)!;
+    for (const member of cluster.members) if (member !== leader) member.crash('power');
+    const startedMs = cluster.scheduler.nowMs;
+    const errors = await Promise.all(Array.from({ length: 100 }, () => scenario.put(undefined, leader)));
+    expect(errors.filter((error) => !error?.startsWith('timeout'))).toEqual([]);
+    expect(cluster.scheduler.nowMs - startedMs).toBeLessThan(10_000);
+  });
+});
+
 test('history is compacted before the disk rejects a write', async () => {
   const scenario = new Scenario(1);
   await scenario.run(async () => expect(await scenario.fill(400, 'key')).toBeUndefined());

@@ -99,6 +99,9 @@ export class DiskSpace {
   }
 }
 
+/** With twice the default quota free, a low percentage is no reason for a process warning. */
+const noticeBytesMax = 4 * 1024 ** 3;
+
 /** Returns the problem with a disk's free space, or undefined if there is enough. */
 export function spaceProblem(
   path: string,
@@ -118,7 +121,8 @@ export function spaceProblem(
     return { level: 'error', message: 'the disk is almost full: free up space, or this member will exit', facts };
   }
   if (freeBytes < Math.min(lowShare * sizeBytes, lowBytesMax)) {
-    return { level: 'warn', message: 'disk space is low: free up space, or writes will fail', facts, isNotice: true };
+    const isNotice = freeBytes < noticeBytesMax;
+    return { level: 'warn', message: 'disk space is low: free up space, or writes will fail', facts, isNotice };
   }
   if (freeBytes >= copyBytes) return undefined;
   const message =

@@ -120,7 +120,9 @@ export class HistoryCompactor {
 
   /** Whether a compaction can help a write of `cost` onto this member's disk. In a cluster, all members lose the history. */
   #mayCompactForDisk(history: History, cost: number): boolean {
-    const { config, live, quota } = this.#options;
+    const { config, disk, live, quota } = this.#options;
+    // A write that exceeds the free disk space fits only into free pages of several times its size.
+    if (disk !== undefined && cost > disk.budget.writeBytesMax && history.sizeBytes < pageGainMax * cost) return false;
     const deficitBytes = Math.max(live.state.backend.sizeInUseBytes() - quota.limitBytes, 0) + cost;
     if (config.embedded === 'standalone') return pageGainMax * history.sizeBytes > deficitBytes;
     return this.#isWorthCompacting(history) && history.sizeBytes > deficitBytes;

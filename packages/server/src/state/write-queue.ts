@@ -7,6 +7,7 @@ import { type Clock, Fifo } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { Access } from '../auth/access.ts';
+import type { Leadership } from '../consensus/leadership.ts';
 import type { DiskLimit } from './disk-limit.ts';
 import type { MemoryGate } from './memory-gate.ts';
 import type { SpaceGate } from './space-gate.ts';
@@ -20,6 +21,9 @@ export interface WriteQueueOptions {
   readonly space: Pick<SpaceGate, 'admits' | 'wait'>;
   /** Undefined if the disk's free space does not limit the store. */
   readonly disk: Pick<DiskLimit, 'check' | 'isBacklogged' | 'reserve'> | undefined;
+  readonly leadership: Pick<Leadership, 'timeoutError'>;
+  /** How long writes wait for a backlog on the disk that never shrinks enough to admit one. */
+  readonly timeoutMs: number;
   /** Undefined without a memory limit. */
   readonly memory: Pick<MemoryGate, 'ignores' | 'admits'> | undefined;
 }
@@ -88,6 +92,8 @@ class WriteQueue {
   #inFlightCount = 0;
   /** When a wait for capacity or memory last ended. */
   #delayedUntilMs = 0;
+  /** Since when the disk has been continuously backlogged. */
+  #diskBacklogSinceMs: number | undefined;
   #isDraining = false;
   #isScheduled = false;
 
@@ -159,12 +165,29 @@ class WriteQueue {
     if (disk?.isBacklogged === true) {
       disk.check();
       this.#retry(backlogPollMs);
+      this.#failOverdue();
       return false;
     }
+    this.#diskBacklogSinceMs = undefined;
     if (!this.isEmbedded) return true;
     const { isBacklogged } = this.#options.proposals;
     if (isBacklogged) this.#retry(backlogPollMs);
     return !isBacklogged && this.#inFlightCount < writesInFlightMax;
+  }
+
+  /** Without a quorum, or on a stalled disk, the backlog lasts, and writes time out as their proposals would. */
+  #failOverdue(): void {
+    const { clock, leadership, timeoutMs } = this.#options;
+    this.#diskBacklogSinceMs ??= clock.nowMs();
+    const overdueMs = clock.nowMs() - timeoutMs;
+    if (this.#diskBacklogSinceMs > overdueMs) return;
+    const overdue: Write[] = [];
+    for (const write of this) {
+      if (write.isDone) continue;
+      if ((write.heldSinceMs ?? Number.POSITIVE_INFINITY) > overdueMs) break;
+      overdue.push(write);
+    }
+    for (const write of overdue) write.fail(leadership.timeoutError(overdueMs));
   }
 
   /** Removes the write whose turn it is, if the quota admits it. */
