@@ -35,6 +35,9 @@ test('data from 0.1.0 opens completely, and only a stale alarm is disarmed', asy
   const db = await open({ dataDir: directory, tuning: { walSegmentBytes: segmentBytes } });
   try {
     await expectWhole(db);
+    // The member raises the cluster version in the background.
+    const version = async (): Promise<string> => (await db.maintenance.status()).storageVersion;
+    await expect.poll(version, { timeout: 10_000 }).toBe('3.7.0');
   } finally {
     await db.close();
   }
