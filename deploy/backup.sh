@@ -15,8 +15,7 @@ endpoints=$(echo "${KVCTL_ENDPOINTS:-http://127.0.0.1:2379}" | tr , ' ')
 main() {
   lock
   trap remove_temporary_files EXIT
-  # A snapshot omits the gaps in the store's pages, so the previous one is often the better estimate.
-  attempt || retry_with_space_for "$(snapshot_size_kib)" || retry_with_space_for "$(store_size_kib)" || exit 1
+  attempt || { lacked_space && free_space && attempt; } || exit 1
   echo "Snapshot tested and renamed to $backup"
   # systemd passes a symbolic link, which find follows only with -H.
   find -H "$directory" -name 'kvd-*.db' ! -name "${backup##*/}" -mtime +"${KEEP_DAYS:-30}" -exec rm {} +
@@ -70,21 +69,19 @@ current_endpoint() {
   echo 'Warning: no endpoint served a linearizable read, so a snapshot may lack recent writes' >&2
 }
 
-# Retries only if the last attempt failed for lack of space.
-retry_with_space_for() {
+lacked_space() {
   case $errors in
-    *ENOSPC* | *[Nn]'o space left'*) free_space "$1" && attempt ;;
+    *ENOSPC* | *[Nn]'o space left'*) return 0 ;;
     *) return 1 ;;
   esac
 }
 
-# Deletes just enough snapshots for a backup of $1 KiB to fit. Fails, and deletes none, if it fits already or never would.
+# Deletes just enough snapshots for a backup to fit. Fails, and deletes none, if it fits already or never would.
 free_space() {
   remove_temporary_files
-  store_kib=$1
-  [ -n "$store_kib" ] || return 1
+  size_kib=$(snapshot_size_kib) || return 1
   # The snapshot and its trial restore, each with a margin of 10%, and the trial's WAL.
-  missing_kib=$((store_kib * 22 / 10 + 16384 - $(df -Pk "$directory/" | awk 'NR == 2 { print $4 }')))
+  missing_kib=$((size_kib * 22 / 10 + 16384 - $(df -Pk "$directory/" | awk 'NR == 2 { print $4 }')))
   [ "$missing_kib" -gt 0 ] || return 1
   selected=$(expendable_snapshots | first_totaling "$missing_kib") || {
     echo "Error: a backup needs $missing_kib KiB more in $directory, and deleting older snapshots would not free that; enlarge the volume" >&2
@@ -96,16 +93,14 @@ free_space() {
   done
 }
 
-# Prints the size of the newest snapshot, unless the store is smaller.
+# Downloads a snapshot only to count its bytes, because the store's size includes the gaps in its pages.
 snapshot_size_kib() {
-  newest=$(snapshots | head -n 1)
-  [ -z "$newest" ] || store_size_kib | awk -v kib="$(du -k "$newest" | cut -f 1)" 'kib + 0 < $1 { print kib }'
-}
-
-# Prints the size of the largest member's data, or nothing if no member responds.
-store_size_kib() {
-  for endpoint in $endpoints; do KVCTL_ENDPOINTS=$endpoint kvctl endpoint status -w fields || true; done |
-    awk '$1 == "\"DBSizeInUse\"" && $3 > max { max = $3 } END { if (max) printf "%d\n", max / 1024 }'
+  for endpoint in $(current_endpoint) $endpoints; do
+    # The count is the second line only if the download succeeded.
+    { { KVCTL_ENDPOINTS=$endpoint kvctl snapshot save - && echo complete >&4; } | wc -c; } 4>&1 |
+      awk 'NR == 2 { printf "%d\n", $1 / 1024 } END { exit NR != 2 }' && return
+  done
+  return 1
 }
 
 # Lists the snapshots that may be deleted, in that order. It omits the newest one and, in case that is corrupt, the newest intact one.

@@ -13,22 +13,23 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 const script = fileURLToPath(new URL('../../deploy/backup.sh', import.meta.url));
 
-/** The store and each snapshot take 1 MiB. A trial restore takes that, plus 16 MiB. */
+/** A snapshot takes $SNAPSHOT_KIB, or 1 MiB. A trial restore takes that, plus 16 MiB. */
 const kvctl = `#!/bin/sh
   [ -z "$DOWN" ] || exit 1
   step() { [ "$1" != "$KILL_AT" ] || { kill -KILL $SCRIPT_PID $PPID; exit 1; }; [ "$1" != "$FAIL_AT" ] || exit 1; }
   needs_kib() { [ "$(df | awk 'NR == 2 { print $4 }')" -ge "$1" ] || { echo 'Error: ENOSPC' >&2; exit 1; }; }
+  kib=\${SNAPSHOT_KIB:-1024}
   case "$1 $2" in
     get*) eval "case $KVCTL_ENDPOINTS in \${WITH_QUORUM:-*}) ;; *) exit 1;; esac";;
-    'endpoint status') echo '"DBSizeInUse" :' \${IN_USE:-1048576};;
     'snapshot status') [ "$(head -c 7 "$3" | tr -cd a-z)" != corrupt ];;
     'snapshot save')
       for file; do :; done
-      needs_kib 1024
+      if [ "$file" = - ]; then head -c $((kib * 1024)) /dev/zero; step count; exit; fi
+      needs_kib $kib
       [ ! -e "$file.part" ] && head -c 1048576 /dev/urandom >"$file.part" && step save && mv "$file.part" "$file" &&
         echo "from $KVCTL_ENDPOINTS";;
     'snapshot restore')
-      needs_kib 17408
+      needs_kib $((kib + 16384))
       [ ! -e "$5" ] && mkdir "$5.restoring" && step restore && mv "$5.restoring" "$5";;
     verify*) step verify;;
   esac`;
@@ -122,16 +123,24 @@ describe('backup.sh', needs('date'), () => {
     expect([backUp({ COPIES: '5' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
   });
 
-  test('deletes nothing after another failure, even if the store looks too large for the volume', () => {
+  test('deletes nothing after another failure, even if the volume is almost full', () => {
     addSnapshots([1, 2, 3, 4, 5]);
-    const { status } = backUp({ COPIES: '8', IN_USE: '2500000', FAIL_AT: 'verify' });
+    const { status } = backUp({ COPIES: '7', FAIL_AT: 'verify' });
     expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
   });
 
   describe('on a full volume', () => {
-    test('estimates from the last snapshot if the store is fragmented', () => {
+    test('deletes nothing if the store has outgrown the volume', () => {
       addSnapshots([1, 2, 3, 4, 5]);
-      expect([backUp({ COPIES: '5', IN_USE: '9000000' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
+      const { status, stderr } = backUp({ COPIES: '5', SNAPSHOT_KIB: '30000' });
+      expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d']]);
+      expect(stderr).toMatch(/would not free/);
+    });
+
+    test('deletes nothing if the download that measures the snapshot fails', () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      const { status } = backUp({ COPIES: '5', FAIL_AT: 'count' });
+      expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
     });
 
     test('deletes only as many of the oldest snapshots as it must, and warns', () => {
