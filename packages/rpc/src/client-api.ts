@@ -29,7 +29,7 @@ export interface NewConnection {
   ): Promise<Buffer>;
 }
 
-/** Opens a socket that has a handshake of its own, and passes the bytes that follow it to `onData`. */
+/** Opens a socket that has its own handshake, and passes the bytes that follow it to `onData`. */
 export type Connector = (onData: (chunk: Buffer) => void) => Socket;
 
 export interface ConnectOptions {

@@ -21,6 +21,14 @@ test.each<[string, number, number, string | undefined]>([
   expect(problem?.facts?.['run']).toBeUndefined();
 });
 
+test.each([
+  [3, true],
+  [8, false],
+])('with %i GiB of 200 free, emits a process warning: %s', (freeGibibytes, isNotice) => {
+  const space = { freeBytes: freeGibibytes * gibibyte, sizeBytes: 200 * gibibyte };
+  expect(spaceProblem('/data', space, sizes)).toMatchObject({ level: 'warn', isNotice });
+});
+
 test('suggests defragmentation when the store is mostly free pages', () => {
   const space = { freeBytes: gibibyte, sizeBytes: 20 * gibibyte };
   const bloated = { ...sizes, storeBytes: 10 * gibibyte, storeInUseBytes: 100 * mebibyte };
