@@ -9,6 +9,8 @@ const packages = join(dirname(dirname(fileURLToPath(import.meta.url))), 'package
 const stableNames = new Map([
   [sourceOf('backend', 'lmdb/lmdb-backend.ts'), 'lmdb-backend'],
   [sourceOf('client', 'transport/http2-transport.ts'), 'http2-transport'],
+  [sourceOf('quorate', 'node-cluster.ts'), 'cluster'],
+  [sourceOf('quorate', 'node-sharing.ts'), 'sharing'],
   [sourceOf('rpc', 'client.ts'), 'rpc-client'],
   [sourceOf('rpc', 'gateway/index.ts'), 'gateway'],
   [sourceOf('runtime', 'serving/index.ts'), 'serving'],
@@ -16,13 +18,13 @@ const stableNames = new Map([
 
 const client = [sourceOf('quorate', 'client.ts')];
 const application = [sourceOf('quorate', 'index.ts')];
-const member = [sourceOf('quorate', 'member-thread.ts'), sourceOf('quorate', 'node-member.ts')];
+const member = [sourceOf('quorate', 'member-thread.ts')];
 /** The entry points and dynamic imports that a thread loads together. */
 const setups = [
   client,
   [...client, sourceOf('client', 'transport/http2-transport.ts')],
   application,
-  [...application, sourceOf('quorate', 'node-sharing.ts')],
+  [...member, sourceOf('quorate', 'node-sharing.ts')],
   member,
   [...member, sourceOf('quorate', 'node-cluster.ts')],
   [...member, sourceOf('runtime', 'serving/index.ts')],

@@ -54,6 +54,7 @@ const plugins = [
   { name: 'old-node', generateBundle: checkNodeFirst },
   { name: 'built-ins', generateBundle: requireBuiltIns },
   { name: 'libraries-inside', generateBundle: findInside },
+  { name: 'bundlers', generateBundle: adaptToBundlers },
   { name: 'shared-dashboard', resolveId: resolveDashboard },
   referToTracedFiles,
 ];
@@ -64,6 +65,7 @@ await writeModules();
 writeFileSync(join(output, 'client2.js'), "export * from './rpc-client.js';\n");
 // One of 0.14.0 or older expects the exports of this chunk under the name `t`.
 appendFileSync(join(output, 'serving.js'), "export * as t from './serving.js';\n");
+writeFileSync(join(output, 'empty.js'), 'export {};\n');
 await writeCommonJs();
 writeLauncher('kvd');
 writeLauncher('kvctl');
@@ -127,7 +129,7 @@ async function writeCommonJs() {
     { name: 'common', test: /packages[\\/](?:base|client|proto|standby)[\\/]src[\\/](?!guard|http2|runner)/ },
   ];
   await bundlePrograms(shared, output, {
-    plugins: [...plugins, { name: 'static-member', transform: importMemberStatically }],
+    plugins,
     // kvctl imports modules statically that the libraries load lazily.
     checks: { ineffectiveDynamicImport: false },
     // Jest runs CommonJS without support for `import()`. As in ES modules, chunks share names under short aliases.
@@ -139,21 +141,6 @@ async function writeCommonJs() {
       minifyInternalExports: true,
     },
   });
-}
-
-/**
- * Makes the dynamic imports of the Node.js platform static. After `jest.resetModules()`, they would
- * load a second copy of the classes that the application has already imported.
- */
-function importMemberStatically(code, id) {
-  if (id !== sourceOf('quorate', 'node-platform.ts')) return undefined;
-  const imports = [];
-  const body = rewrite('import the member statically', code, /\bimport\(('[^']+')\)/g, ([, file]) => {
-    const name = `module${imports.length}`;
-    imports.push(`import * as ${name} from ${file};`);
-    return `Promise.resolve(${name})`;
-  });
-  return [body, ...imports].join('\n');
 }
 
 /** Copies an executable's launcher script from its package. */
@@ -177,6 +164,14 @@ function findInside(_options, bundle) {
   rewriteChunks('import the bundled libraries', bundle, specifier, ([id], { fileName }) =>
     librariesInside.includes(id) ? `${fileName.includes('/') ? '../' : './'}libraries/${fileOf(id)}` : id,
   );
+}
+
+/** Keeps the dynamic imports of ES modules working in an application's bundle. See docs/internals/loading.md. */
+function adaptToBundlers({ format }, bundle) {
+  if (format !== 'es') return;
+  bundle['quorate.js'].code += '\nimport "#bundled-cluster";';
+  const commonJsImport = /\bimport\("[^"]+\.cjs"\)/g;
+  rewriteChunks('unwrap CommonJS', bundle, commonJsImport, ([call]) => `${call}.then((all) => all.default ?? all)`);
 }
 
 /** Adds the version check to entry points. */

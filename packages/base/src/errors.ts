@@ -3,6 +3,7 @@
  * would risk acknowledged data, so only a program's entry point catches it, logs it and exits.
  * Errors that are returned to clients are KvErrors, in the proto package.
  */
+import { brand } from './brand.ts';
 
 /**
  * Structured fields that accompany a constant message. Values are primitives so that loggers can
@@ -12,6 +13,10 @@ export type LogFields = Readonly<Record<string, string | number | bigint | boole
 
 /** An error after which the process must not continue, such as a violated invariant. */
 export class FatalError extends Error {
+  static {
+    brand(FatalError, 'FatalError');
+  }
+
   /** @deprecated Use {@link context}. */
   readonly facts: LogFields;
   constructor(message: string, facts: LogFields = {}, options?: ErrorOptions) {
@@ -36,6 +41,10 @@ export type StorageVerb = 'open' | 'read' | 'write' | 'sync' | 'rename' | 'remov
  * a successful sync after a failed one does not prove that the data is durable.
  */
 export class StorageError extends FatalError {
+  static {
+    brand(StorageError, 'StorageError');
+  }
+
   readonly subject: StorageSubject;
   readonly verb: StorageVerb;
   /** The system error code, such as `ENOSPC`, if there is one. */
@@ -54,6 +63,10 @@ export class StorageError extends FatalError {
  * A member's files are corrupt in a way that a crash cannot explain. Nothing on disk was modified.
  */
 export class CorruptionError extends StorageError {
+  static {
+    brand(CorruptionError, 'CorruptionError');
+  }
+
   /** What is wrong with the files, without the details in {@link context}. */
   readonly reason: string;
   constructor(subject: StorageSubject, reason: string, facts: LogFields) {

@@ -4,6 +4,7 @@ export { debugAssert, enableDebugAsserts, invariant, unreachable } from './asser
 export { Deferred, isThenable, microtask } from './async.ts';
 export { type Backoff, backoffDelayMs } from './backoff.ts';
 export { binarySearch } from './binary-search.ts';
+export { brand } from './brand.ts';
 export { type Clock, nextTurn, sleep, type Timer } from './clock.ts';
 export {
   type CrashPointName,

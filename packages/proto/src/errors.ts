@@ -8,6 +8,7 @@
  * UNKNOWN, because its error map holds their client-side form, which has no status. Here they have
  * the status that etcd declares for them.
  */
+import { brand } from '@quorate/base';
 import { Status, type StatusCode } from './status.ts';
 
 /**
@@ -156,6 +157,10 @@ export function kvErrorCodeOf(message: string): KvErrorCode | undefined {
  * because a member may create thousands per second.
  */
 export class KvError extends Error {
+  static {
+    brand(KvError, 'KvError');
+  }
+
   readonly code: KvErrorCode;
   readonly status: StatusCode;
 

@@ -1,4 +1,4 @@
-/** Runs a member on Node.js. Only the thread that runs one loads this module, and with it the server. */
+/** Creates the runtime of a member on Node.js, on disk or in memory. */
 import { MemoryBackendFactory } from '@quorate/backend';
 import { type Clock, MemoryDisk, noCrashPoints } from '@quorate/base';
 import { type DataDir, nodeRandom, nodeRuntime, ThreadedPasswords } from '@quorate/runtime';
@@ -7,8 +7,6 @@ import { crc32c } from '@quorate/wal';
 import type { MemberLogs } from './logger.ts';
 import type { OpenOptions } from './options.ts';
 import type { MemberEnvironment } from './replicas/platform.ts';
-
-export { EmbeddedMember } from './replicas/embedded-member.ts';
 
 /** A member's environment, with the resources that the platform has acquired for it. */
 interface RuntimeParts extends MemberEnvironment {

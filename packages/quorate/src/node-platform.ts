@@ -14,7 +14,8 @@ import {
   nodeRandom,
   processMemory,
   referenceTo,
-  type SocketPath,
+  SharedDataDir,
+  SocketPath,
   unmarkShared,
   warnOfBuildOutput,
   warnOfLoopDelay,
@@ -23,9 +24,11 @@ import {
 } from '@quorate/runtime';
 import type { MemberMemory, PeerTransport } from '@quorate/server';
 import { loadOnce } from './load-once.ts';
+import { diskRuntime, memoryRuntime } from './node-member.ts';
 import { prepareWorker } from './node-thread.ts';
 import type { DurableOptions, OpenOptions } from './options.ts';
 import { hasPorts, loadServing } from './ports.ts';
+import { EmbeddedMember } from './replicas/embedded-member.ts';
 import type { ExclusiveStorage, MemberEnvironment, Platform, StartReplica, Storage } from './replicas/platform.ts';
 import type { SharedDirectory } from './replicas/shared-replica.ts';
 import { standaloneTransport } from './standalone-transport.ts';
@@ -36,7 +39,6 @@ const sharingAdvice =
   'others with a Client; with Next.js or hot reloading, also open it on first use instead of at import time: ' +
   'globalThis.db ??= open(options)';
 
-const loadMember = loadOnce(() => import('./node-member.ts'));
 const loadCluster = loadOnce(() => import('./node-cluster.ts'));
 const loadSharing = loadOnce(() => import('./node-sharing.ts'));
 
@@ -59,13 +61,13 @@ export const nodePlatform: Platform = {
 /** Returns the platform of a member's thread, whose directory the application has locked. */
 export function threadPlatform(directory: DataDirReference | undefined): Platform {
   if (directory === undefined) return nodePlatform;
-  return { ...nodePlatform, openStorage: (options) => borrowDirectory(directory, options) };
+  return { ...nodePlatform, openStorage: async (options) => borrowDirectory(directory, options) };
 }
 
 async function loadReplica(options: OpenOptions): Promise<StartReplica> {
-  const [{ EmbeddedMember }, cluster] = await Promise.all([
-    loadMember(),
+  const [cluster] = await Promise.all([
     options.cluster === undefined ? undefined : loadCluster(),
+    options.shared === true ? loadSharing() : undefined,
     hasPorts(options) ? loadServing() : undefined,
   ]);
   return cluster?.startClusterReplica ?? EmbeddedMember.start;
@@ -75,7 +77,6 @@ const memoryStorage: ExclusiveStorage = {
   paths: [],
   createRuntime: async (options, environment) => {
     const memory = memoryOf(options);
-    const { memoryRuntime } = await loadMember();
     const peers = await peersOf(options, environment, memory);
     return memoryRuntime(options.clock ?? nodeClock, { ...environment, peers, memory });
   },
@@ -99,8 +100,8 @@ async function lockDirectory(options: DurableOptions): Promise<ExclusiveStorage>
   };
 }
 
-async function borrowDirectory(reference: DataDirReference, options: OpenOptions): Promise<ExclusiveStorage> {
-  const socket = options.shared === true ? new (await loadSharing()).SocketPath(reference.path) : undefined;
+function borrowDirectory(reference: DataDirReference, options: OpenOptions): ExclusiveStorage {
+  const socket = options.shared === true ? new SocketPath(reference.path) : undefined;
   // Opened second, so that its check of the directory's identity also covers the socket.
   const directory = borrowDataDir(reference);
   const release = (): Promise<void> => {
@@ -111,7 +112,6 @@ async function borrowDirectory(reference: DataDirReference, options: OpenOptions
 }
 
 async function shareStorage(...[options, logs, start]: Parameters<Platform['shareStorage']>): Promise<SharedDirectory> {
-  const { SharedDataDir } = await loadSharing();
   const dataDir = await SharedDataDir.open(options.dataDir, nodeClock);
   const { socket } = dataDir;
   return {
@@ -140,9 +140,11 @@ function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?
   return {
     paths: [directory.path],
     directory: () => referenceTo(directory),
-    ...(socket && { listen: (methods, logs) => socket.listen(methods, logs.logger, memory?.budget) }),
+    ...(socket && {
+      listen: async (methods, logs) =>
+        socket.listen((await loadSharing()).serveH2, methods, logs.logger, memory?.budget),
+    }),
     createRuntime: async (options, environment) => {
-      const { diskRuntime } = await loadMember();
       const peers = await peersOf(options, environment, memory);
       return diskRuntime(directory, options, { ...environment, peers, memory });
     },

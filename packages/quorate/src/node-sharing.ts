@@ -1,2 +1,2 @@
-/** The socket of a shared data directory. Only a process with `shared` loads this module, and with it HTTP/2. */
-export { SharedDataDir, SocketPath } from '@quorate/runtime';
+/** The HTTP/2 server of a shared data directory. Only a thread that may run its member loads this module. */
+export { serveH2 } from '@quorate/rpc';

@@ -7,7 +7,7 @@ import { logsOf } from './logger.ts';
 import { nodePlatform } from './node-platform.ts';
 import { memberConfigOf, type OpenOptions, parseOpenOptions } from './options.ts';
 import { Quorate } from './quorate.ts';
-import { replicaStarter } from './replicas/locked-replica.ts';
+import { replicaStarter, type Starter } from './replicas/locked-replica.ts';
 import type { Platform, ReplicaContext } from './replicas/platform.ts';
 import { startShared } from './replicas/shared.ts';
 
@@ -66,9 +66,12 @@ export async function openOn(
   };
   const limits = { clock: platform.clock, signals, timeoutMs, timeoutError };
   try {
-    return await withSignal(limits, (stop) =>
-      openUntil(withOwnMember(withAbsolutePath(options, platform), platform.hostname()), { platform, stop, onWait }),
-    );
+    signal?.throwIfAborted();
+    const resolved = withOwnMember(withAbsolutePath(options, platform), platform.hostname());
+    // Loading modules does not count toward the timeout.
+    const loading = replicaStarter(resolved, platform);
+    const start = await (signal === undefined ? loading : unlessAborted(loading, signal));
+    return await withSignal(limits, (stop) => openUntil(resolved, start, { platform, stop, onWait }));
   } catch (error) {
     // An unusable certificate file is an invalid option.
     throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : withNeededSpace(error, options);
@@ -103,9 +106,10 @@ function timeoutMessageOf({ cluster, shared, timeoutMs }: OpenOptions): string {
 
 async function openUntil(
   options: OpenOptions,
+  start: Starter,
   startup: Pick<ReplicaContext, 'platform' | 'stop' | 'onWait'>,
 ): Promise<Quorate> {
-  const { platform, stop } = startup;
+  const { platform } = startup;
   const logs = logsOf(options.logger);
   if (options.inMemory !== true) platform.checkLocation?.(options.dataDir, logs.notices);
   if (options.thread === true) platform.checkThreadMemory?.(logs.notices);
@@ -120,7 +124,6 @@ async function openUntil(
   };
   const context = { ...startup, logs, broken: broken.signal, onFatal, onRejected: onFatal };
   const parts = { platform, broken: broken.signal, canLeave: options.cluster?.voters !== undefined };
-  const start = await unlessAborted(replicaStarter(options, platform), stop);
   if (options.shared === true) return new Quorate({ ...parts, replica: await startShared(options, context, start) });
   const storage = await platform.openStorage(options);
   try {

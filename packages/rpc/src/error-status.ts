@@ -28,7 +28,7 @@ export class StatusError extends Error {
 
 /** Returns the status code that {@link toStatus} assigns to an error. */
 export function statusCodeOf(error: unknown): StatusCode {
-  if (error instanceof KvError || error instanceof StatusError) return error.status;
+  if (hasStatus(error)) return error.status;
   return error instanceof DecodeError ? Status.INTERNAL : Status.UNKNOWN;
 }
 
@@ -41,10 +41,16 @@ export function toStatus(error: unknown, path: string, logger: Logger): RpcStatu
   const code = statusCodeOf(error);
   const message = error instanceof Error ? error.message : String(error);
   if (error instanceof DecodeError) return { code, message: `grpc: error unmarshalling request: ${message}` };
-  if (!(error instanceof KvError || error instanceof StatusError)) {
+  if (!hasStatus(error)) {
     logger.error('handler failed', { path, error: message, stack: error instanceof Error ? error.stack : undefined });
   }
   return { code, message };
+}
+
+/** Also recognizes errors by name, because after an in-place upgrade, the member can be of an older version. */
+function hasStatus(error: unknown): error is KvError | StatusError {
+  if (error instanceof KvError || error instanceof StatusError) return true;
+  return error instanceof Error && (error.name === 'KvError' || error.name === 'StatusError') && 'status' in error;
 }
 
 /** Returns grpc-go's RESOURCE_EXHAUSTED message for a received message that is too large. */

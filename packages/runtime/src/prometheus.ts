@@ -4,7 +4,7 @@
  * prom-client adds the standard process metrics and formats the output. It is loaded on the first
  * scrape to speed up startup.
  */
-import { type Counter, type Gauge, type Histogram, invariant, type Meter, type MetricSpec } from '@quorate/base';
+import { brand, type Counter, type Gauge, type Histogram, invariant, type Meter, type MetricSpec } from '@quorate/base';
 import type { Metric, Counter as PromCounter, Registry } from 'prom-client';
 
 type MetricType = 'counter' | 'gauge' | 'histogram';
@@ -23,6 +23,10 @@ interface Series {
 
 /** Collects Prometheus metrics. Pass it to `open` as `meter`, and serve its {@link text}. */
 export class PromMeter implements Meter {
+  static {
+    brand(PromMeter, 'PromMeter', Object);
+  }
+
   /** Content type of {@link text}. */
   readonly contentType: string = 'text/plain; version=0.0.4; charset=utf-8';
   readonly #hasProcessMetrics: boolean;

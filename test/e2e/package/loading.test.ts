@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { build } from 'rolldown';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
@@ -32,8 +33,9 @@ const useStore = (options: string, more = ''): string => `import { open } from '
   ${more}
   await db.close();`;
 
-test.for(['quorate', 'quorate/client'])('importing %s loads only the client', async (name) => {
-  expect(await loadedBy(`import '${name}';`)).toEqual([['client']]);
+test('`quorate/client` loads only the client, and `quorate` adds the server', async () => {
+  expect(await loadedBy("import 'quorate/client';")).toEqual([['client']]);
+  expect(await loadedBy("import 'quorate';")).toEqual([['client', 'server']]);
 });
 
 test('a standalone member loads no network stack', async () => {
@@ -41,16 +43,19 @@ test('a standalone member loads no network stack', async () => {
   expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server']]);
 });
 
-test('with `thread`, only the worker loads the server', async () => {
-  expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([['client'], ['client', 'server', 'lmdb']]);
+test('with `thread`, only the worker loads lmdb', async () => {
+  expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([
+    ['client', 'server'],
+    ['client', 'server', 'lmdb'],
+  ]);
 });
 
 test('`shared` adds HTTP/2, and its client only if another handle is the owner', async () => {
   const options = '{ dataDir, shared: true, thread: true }';
   const worker = ['client', 'server', 'lmdb', 'h2 server'];
-  expect(await loadedBy(useStore(options))).toEqual([['client', 'h2 server'], worker]);
+  expect(await loadedBy(useStore(options))).toEqual([['client', 'server'], worker]);
   expect(await loadedBy(useStore(options, `await (await open(${options})).close();`))).toEqual([
-    ['client', 'h2 client', 'h2 server', 'tls'],
+    ['client', 'server', 'h2 client', 'tls'],
     worker,
   ]);
 });
@@ -92,6 +97,60 @@ test('a store opens on a runtime without process.resourceUsage', async () => {
   const program = `delete process.resourceUsage; ${useStore('{ dataDir }').replace("import { open } from 'quorate'", "const { open } = await import('quorate')")}`;
   expect(await loadedBy(program)).toEqual([['client', 'server', 'lmdb']]);
 });
+
+const withoutImports = ['{ inMemory: true }', '{ dataDir: process.argv[1], shared: true, thread: true }'];
+
+test.for(withoutImports)('open(%s) works while fs is mocked', async (options) => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const program = `import fs from 'node:fs';
+    fs.readFileSync = () => '{}';
+    fs.promises.readFile = async () => '{}';
+    ${useStore(options, "console.log(await db.text.get('a'));")}`;
+  expect(await outputOf('--input-type=module', '-e', program, directory)).toBe('b\n');
+});
+
+test('a cluster that loads after jest.resetModules() works with the classes that were imported before', async () => {
+  const options = { ...(await clusterOptions()), listenClientUrls: ['http://127.0.0.1:0'] };
+  const program = `const quorate = require('./dist/quorate.cjs');
+    for (const file of Object.keys(require.cache)) delete require.cache[file];
+    const options = ${JSON.stringify(options)};
+    quorate.open({ ...options, meter: new quorate.PromMeter({ processMetrics: false }) }).then(async (db) => {
+      const errors = [await db.kv.get('a', { revision: 9 }).catch((e) => e), await quorate.open(options).catch((e) => e)];
+      for (const error of errors)
+        console.log(Object.keys(quorate).filter((name) => /^[A-Z]\\w+Error$/.test(name) && error instanceof quorate[name]).join());
+      console.log((await fetch('http://127.0.0.1:' + db.clientPorts[0] + '/metrics')).status);
+      await db.close();
+    });`;
+  expect(await outputOf('-e', program)).toBe('KvError\nStartError\n200\n');
+});
+
+test('a bundler sees the cluster as a static import, which Rollup runs before a top-level await', async () => {
+  const { output } = await build({
+    input: join(root, 'dist', 'quorate.js'),
+    platform: 'node',
+    resolve: { conditionNames: ['module', 'import', 'node'] },
+    external: (id) => /(?<!\/quorate|\/cluster)\.c?js$/.test(id),
+    write: false,
+  });
+  expect(output[0].moduleIds).toContain(join(root, 'dist', 'cluster.js'));
+});
+
+test('chunks read a CommonJS library from its default export, the only one in a split esbuild bundle', () => {
+  const imports = readdirSync(join(root, 'dist'))
+    .filter((file) => file.endsWith('.js'))
+    .flatMap((file) => readFileSync(join(root, 'dist', file), 'utf8').match(/\bimport\("[^"]+\.cjs"\).*/g) ?? []);
+  expect([imports.length > 0, imports.filter((line) => !line.includes('.default ??'))]).toEqual([true, []]);
+});
+
+async function clusterOptions(): Promise<object> {
+  const [port] = await freePorts(1);
+  return { inMemory: true, cluster: { members: { default: `http://127.0.0.1:${port}` } } };
+}
+
+async function outputOf(...args: string[]): Promise<string> {
+  return (await promisify(execFile)(process.execPath, args, { cwd: root })).stdout;
+}
 
 /** Runs a program, and returns the parts that each thread has loaded. Threads without any are left out. */
 async function loadedBy(program: string): Promise<Part[][]> {

@@ -60,11 +60,25 @@ test.for(setups)('a process with $name takes over after all hashed chunks were r
   expect(outcome).toEqual({ isOwner: true, value: 'before', status: 200 });
 });
 
-test('a first open after the chunks were replaced asks for a restart', async () => {
+test('a first open with `shared` and `cluster` works after all hashed chunks were replaced', async () => {
+  const [installed, next, [port]] = [install(root), install(root, '-next'), await freePorts(1)];
+  const cluster = { members: { default: `http://127.0.0.1:${port}` } };
+  const program = `const { open } = require('./dist/quorate.js');
+    fs.rmSync('dist', { recursive: true });
+    fs.renameSync(${JSON.stringify(join(next, 'dist'))}, 'dist');
+    open(${JSON.stringify({ dataDir: 'data', shared: true, cluster })}).then(async (db) => {
+      await db.kv.get('key', { revision: 9 }).catch(({ code }) => console.log(code));
+      await db.close();
+    });`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['-e', program], { cwd: installed });
+  expect(stdout).toBe('futureRev\n');
+});
+
+test('an open that needs a removed chunk asks for a restart', async () => {
   const installed = install(root);
   const { open, StartError } = createRequire(import.meta.url)(join(installed, 'dist', 'quorate.js')) as typeof quorate;
   rmSync(join(installed, 'dist'), { recursive: true });
-  const error = await open({ inMemory: true }).catch((reason: unknown) => reason);
+  const error = await open({ dataDir: join(installed, 'data'), shared: true }).catch((reason: unknown) => reason);
   expect(error).toBeInstanceOf(StartError);
   expect(String(error)).toMatch(/cannot load a module of quorate: .*restart the process$/s);
 });

@@ -3,6 +3,7 @@
  * its status. Any other failure is an RpcError, whose `sent` field shows whether a write may have
  * been applied.
  */
+import { brand } from '@quorate/base';
 import {
   formatRpcError,
   KvError,
@@ -34,6 +35,10 @@ interface Explained {
  * cluster.
  */
 export class RpcError extends Error implements RpcFailure {
+  static {
+    brand(RpcError, 'RpcError');
+  }
+
   readonly status: StatusCode;
   readonly details: string;
   readonly endpoint: string;
@@ -56,6 +61,10 @@ export class RpcError extends Error implements RpcFailure {
  * it.
  */
 export class ClosedError extends RpcError {
+  static {
+    brand(ClosedError, 'ClosedError');
+  }
+
   constructor({ details = 'the client is closed', sent = false }: { details?: string; sent?: boolean } = {}) {
     super({ status: Status.CANCELLED, details, endpoint: '', sent });
     this.name = 'ClosedError';

@@ -7,7 +7,7 @@ import { settingsOf, startOwner } from './shared.ts';
 import type { Settings } from './shared-protocol.ts';
 import { ThreadReplica } from './thread/thread-replica.ts';
 
-type Starter = (context: ReplicaContext) => Promise<Replica>;
+export type Starter = (context: ReplicaContext) => Promise<Replica>;
 
 /**
  * Returns the function that starts the replica. Rejects with StartError if its code or `thread` is

@@ -1,7 +1,12 @@
 /** The TLS settings of a port and their validation. */
+import { brand } from '@quorate/base';
 
 /** Thrown for an invalid TLS configuration. Uses etcd's message where there is one. */
 export class TlsError extends Error {
+  static {
+    brand(TlsError, 'TlsError');
+  }
+
   constructor(message: string, options?: ErrorOptions) {
     super(message, options);
     this.name = 'TlsError';
