@@ -1,5 +1,5 @@
 import { buckets } from '@quorate/backend';
-import { type CrashPointName, SimulatedCrash } from '@quorate/base';
+import { type CrashPointName, SimulatedCrash, sleep } from '@quorate/base';
 import { KvError } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { compactionMarks } from './compaction.ts';
@@ -201,7 +201,7 @@ describe('batched compaction', () => {
   });
 
   /** Compacts 30,000 versions alongside `puts` new ones, and returns the most changes that were staged. */
-  async function mostStaged(puts: number): Promise<number> {
+  async function mostStaged(puts: number, commitMs = 0): Promise<number> {
     const f = await Fixture.open();
     for (let i = 0; i < 30_000; i++) f.put('a');
     await f.commit();
@@ -214,13 +214,25 @@ describe('batched compaction', () => {
     const { done } = f.store.compact(30_001);
     for (let i = 0; i < puts; i++) f.put('b');
     await f.commit();
+    const commit = f.backend.commit.bind(f.backend);
+    if (commitMs > 0) {
+      f.backend.commit = () => {
+        const started = commit();
+        return { ...started, done: started.done.then(() => sleep(f.clock, commitMs)) };
+      };
+    }
     await f.clock.settle(done);
     expect(rows(f)).toHaveLength(1 + puts);
     return stagedMost;
   }
 
-  test('waits for a commit after 1,000 removals, which a slow disk can finish', async () => {
-    expect(await mostStaged(0)).toBeLessThanOrEqual(1_010);
+  test.each([
+    [1_000, 0],
+    [250, 1_500],
+  ])('waits for a commit after %i removals if commits take %i ms', async (removals, commitMs) => {
+    const stagedMost = await mostStaged(0, commitMs);
+    expect(stagedMost).toBeGreaterThanOrEqual(removals);
+    expect(stagedMost).toBeLessThanOrEqual(removals + 10);
   });
 
   test('stages up to 10,000 removals to outpace fast writers', async () => {

@@ -24,10 +24,11 @@ import type { Compaction, CompactionOptions } from './types.ts';
 export const compactionMarks = { scheduled: 'scheduledCompactRev', finished: 'finishedCompactRev' } as const;
 
 /**
- * Range of the number of staged changes at which compaction waits for a commit. Each removal can
- * dirty its own page, so the minimum takes about 10 s on a disk with 100 IOPS.
+ * Numbers of staged changes at which compaction waits for a commit. Each removal can dirty its own
+ * page, so the minimum takes 2.5 s on a disk with 100 IOPS, which is well within a request timeout.
  */
-const stagedLimit = { min: 1_000, max: 10_000 } as const;
+const stagedLimit = { min: 250, fastDisk: 1_000, max: 10_000 } as const;
+const fastCommitMs = 1_000;
 
 /** The compact revision of a store that was never compacted. */
 export const neverCompacted = -1;
@@ -71,6 +72,8 @@ interface Job {
   added: number;
   /** Number of versions in the store after the last batch. */
   left: number;
+  /** Removals that the disk is trusted with. Doubles after a fast commit, and starts over after a slow one. */
+  diskRows: number;
 }
 
 /** Runs compactions in order. */
@@ -98,11 +101,12 @@ export class Compactor {
 
   /** Queues the removal of the rows made obsolete by a compaction to `revision`. */
   schedule(revision: number): Compaction {
-    const job = { revision, done: new Deferred<void>(), startedMs: 0, removed: 0, added: 0, left: 0 };
+    const done = new Deferred<void>();
+    const job = { revision, done, startedMs: 0, removed: 0, added: 0, left: 0, diskRows: stagedLimit.min };
     this.#waiting.push(job);
     this.#unfinished++;
     this.#maybeStart();
-    return { done: job.done.promise };
+    return { done: done.promise };
   }
 
   /** Keeps compactions beyond `compactRevision` from starting until {@link release}. */
@@ -153,7 +157,9 @@ export class Compactor {
     const added = versions.size - job.left;
     job.added += added;
     const rowsMax = options.commitRowsMax?.() ?? Number.POSITIVE_INFINITY;
-    const most = Math.min(Math.max(options.batchLimit, this.expedited ? 2 * added : 0), rowsMax);
+    const writerRows = rowsToOutpaceWriters(job, startedMs);
+    const batchRows = Math.min(options.batchLimit, Math.max(job.diskRows, writerRows));
+    const most = Math.min(Math.max(batchRows, this.expedited ? 2 * added : 0), rowsMax);
     const removed = index.collect(job.revision, most, (id) => {
       rows.remove(versions.main(id), versions.sub(id), versions.isTombstone(id));
     });
@@ -167,11 +173,21 @@ export class Compactor {
     }
     crash.hit('compactBetweenBatches');
     const { stagedCount } = backend;
-    if (stagedCount < stagedMax(job, startedMs) && stagedCount + most <= rowsMax) this.#scheduleBatch(job);
-    else {
-      const fail = (error: unknown): void => this.#fail(job, error);
-      backend.commit().done.then(() => this.#scheduleBatch(job), fail);
-    }
+    const stagedMax = Math.max(Math.min(job.diskRows, stagedLimit.fastDisk), writerRows);
+    if (stagedCount < stagedMax && stagedCount + most <= rowsMax) this.#scheduleBatch(job);
+    else this.#commitAndContinue(job);
+  }
+
+  #commitAndContinue(job: Job): void {
+    const { backend, clock } = this.#parts;
+    const startedMs = clock.nowMs();
+    backend.commit().done.then(
+      () => {
+        job.diskRows = clock.nowMs() - startedMs < fastCommitMs ? 2 * job.diskRows : stagedLimit.min;
+        this.#scheduleBatch(job);
+      },
+      (error: unknown) => this.#fail(job, error),
+    );
   }
 
   #scheduleBatch(job: Job): void {
@@ -208,11 +224,8 @@ export class Compactor {
   }
 }
 
-/**
- * Returns how many changes may be staged. Small commits could not outpace fast writers, whose rate
- * also shows that the disk can take larger ones.
- */
-function stagedMax({ added, startedMs }: Job, nowMs: number): number {
+/** Small commits could not outpace fast writers, whose rate also shows that the disk can take larger ones. */
+function rowsToOutpaceWriters({ added, startedMs }: Job, nowMs: number): number {
   const addedPerSecond = (1_000 * added) / Math.max(nowMs - startedMs, 1_000);
-  return Math.min(Math.max(2 * addedPerSecond, stagedLimit.min), stagedLimit.max);
+  return Math.min(Math.ceil(2 * addedPerSecond), stagedLimit.max);
 }
