@@ -8,6 +8,7 @@ import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { Access } from '../auth/access.ts';
 import type { Leadership } from '../consensus/leadership.ts';
+import { DiskBacklog, type DiskWaiter } from './disk-backlog.ts';
 import type { DiskLimit } from './disk-limit.ts';
 import type { MemoryGate } from './memory-gate.ts';
 import type { SpaceGate } from './space-gate.ts';
@@ -39,9 +40,12 @@ const backlogPollMs = 5;
 export class WriteQueues {
   readonly #options: WriteQueueOptions;
   readonly #queues = new Map<unknown, WriteQueue>();
+  readonly #backlog: DiskBacklog | undefined;
 
   constructor(options: WriteQueueOptions) {
+    const { clock, disk, timeoutMs } = options;
     this.#options = options;
+    this.#backlog = disk && new DiskBacklog(clock, disk, timeoutMs);
   }
 
   /** Proposes `request` for its caller in its turn, and replies with the result. Throws KvError. */
@@ -64,7 +68,7 @@ export class WriteQueues {
 
   #open(call: WriteCall | undefined): WriteQueue {
     const connection = call?.connection;
-    const queue = new WriteQueue(this.#options, call?.embedded !== undefined, () => {
+    const queue = new WriteQueue(this.#options, this.#backlog, call?.embedded !== undefined, () => {
       if (this.#queues.get(connection) === queue) this.#queues.delete(connection);
     });
     this.#queues.set(connection, queue);
@@ -79,9 +83,10 @@ export class WriteQueues {
 }
 
 /** The writes of one connection. They move from `#arrived`, through `#withoutSpace` if necessary, to `#next`. */
-class WriteQueue {
+class WriteQueue implements DiskWaiter {
   readonly isEmbedded: boolean;
   readonly #options: WriteQueueOptions;
+  readonly #backlog: DiskBacklog | undefined;
   readonly #onIdle: () => void;
   readonly #arrived = new Fifo<Write>();
   /** The oldest writes, which did not fit in the quota. The first one waits in the space gate. */
@@ -92,13 +97,12 @@ class WriteQueue {
   #inFlightCount = 0;
   /** When a wait for capacity or memory last ended. */
   #delayedUntilMs = 0;
-  /** Since when the disk has been continuously backlogged. */
-  #diskBacklogSinceMs: number | undefined;
   #isDraining = false;
   #isScheduled = false;
 
-  constructor(options: WriteQueueOptions, isEmbedded: boolean, onIdle: () => void) {
+  constructor(options: WriteQueueOptions, backlog: DiskBacklog | undefined, isEmbedded: boolean, onIdle: () => void) {
     this.#options = options;
+    this.#backlog = backlog;
     this.isEmbedded = isEmbedded;
     this.#onIdle = onIdle;
   }
@@ -123,6 +127,22 @@ class WriteQueue {
     this.#arrived.push(write);
     this.#drain();
     if (!write.isDone) this.#hold(write);
+  }
+
+  resume(): void {
+    this.#delayedUntilMs = this.#options.clock.nowMs();
+    this.#drain();
+  }
+
+  timeOut(heldSinceMs: number): void {
+    const isOverdue = (write: Write): boolean => (write.heldSinceMs ?? Number.POSITIVE_INFINITY) <= heldSinceMs;
+    const overdue = this.#next !== undefined && isOverdue(this.#next) ? [this.#next] : [];
+    for (const write of this) {
+      if (write.isDone) continue;
+      if (!isOverdue(write)) break;
+      overdue.push(write);
+    }
+    for (const write of overdue) write.fail(this.#options.leadership.timeoutError(heldSinceMs));
   }
 
   #hold(write: Write): void {
@@ -161,33 +181,11 @@ class WriteQueue {
   }
 
   #hasCapacity(): boolean {
-    const { disk } = this.#options;
-    if (disk?.isBacklogged === true) {
-      disk.check();
-      this.#retry(backlogPollMs);
-      this.#failOverdue();
-      return false;
-    }
-    this.#diskBacklogSinceMs = undefined;
+    if (this.#backlog?.holds(this) === true) return false;
     if (!this.isEmbedded) return true;
     const { isBacklogged } = this.#options.proposals;
     if (isBacklogged) this.#retry(backlogPollMs);
     return !isBacklogged && this.#inFlightCount < writesInFlightMax;
-  }
-
-  /** Without a quorum, or on a stalled disk, the backlog lasts, and writes time out as their proposals would. */
-  #failOverdue(): void {
-    const { clock, leadership, timeoutMs } = this.#options;
-    this.#diskBacklogSinceMs ??= clock.nowMs();
-    const overdueMs = clock.nowMs() - timeoutMs;
-    if (this.#diskBacklogSinceMs > overdueMs) return;
-    const overdue: Write[] = [];
-    for (const write of this) {
-      if (write.isDone) continue;
-      if ((write.heldSinceMs ?? Number.POSITIVE_INFINITY) > overdueMs) break;
-      overdue.push(write);
-    }
-    for (const write of overdue) write.fail(leadership.timeoutError(overdueMs));
   }
 
   /** Removes the write whose turn it is, if the quota admits it. */
@@ -238,8 +236,7 @@ class WriteQueue {
     const { clock } = this.#options;
     const retry = (): void => {
       this.#isScheduled = false;
-      this.#delayedUntilMs = clock.nowMs();
-      this.#drain();
+      this.resume();
     };
     if (delayMs === 0) clock.soon(retry);
     else clock.after(delayMs, retry);
