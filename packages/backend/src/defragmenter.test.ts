@@ -194,6 +194,26 @@ test('abandons the copy before it fills the disk, and the store keeps working', 
   await backend.close();
 });
 
+test('abandons the copy if the writes that remain for its last step fill the disk', async () => {
+  let free = 1024 ** 3;
+  const crash: CrashPoints = {
+    hit: (name) => {
+      if (name !== 'defragAfterCopy') return;
+      backend.put(buckets.key, 'burst', Buffer.alloc(1024 ** 2));
+      void backend.commit();
+      free = 1024 ** 2;
+    },
+  };
+  const directory = await newDirectory();
+  const options = { clock: new ManualClock(), logger: silentLogger, meter: silentMeter, crash };
+  const backend = await lmdbBackendFactory({ ...options, directory, freeBytes: async () => free }).open('db');
+  await fragment(backend);
+  await expect(backend.defragment(new HurriedClock())).rejects.toThrow('not enough disk space');
+  expect(readdirSync(directory).sort()).toEqual(['db', 'db-lock']);
+  expect(backend.get(buckets.key, 'burst')).toHaveLength(1024 ** 2);
+  await backend.close();
+});
+
 test('opening a store removes files left by a crash', async () => {
   const directory = await newDirectory();
   const factory = onDisk(directory);

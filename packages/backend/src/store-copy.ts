@@ -48,7 +48,7 @@ export interface StoreCopyOptions {
   readonly source: Engine;
   readonly copy: Engine;
   readonly clock: Clock;
-  /** Called before each batch while commits are running. If it throws, the copy is abandoned. */
+  /** Called before each batch. If it throws, the copy is abandoned. */
   readonly checkFreeSpace?: (() => Promise<void>) | undefined;
 }
 
@@ -107,12 +107,15 @@ export class StoreCopy {
     return false;
   }
 
-  /** Copies the remainder. Commits to the source must be paused. */
+  /** Copies the remainder. Commits to the source must be paused. Rejects if the disk has too little space for it. */
   async finish(): Promise<void> {
+    const { checkFreeSpace, copy } = this.#options;
     for (;;) {
       const batch = await this.#nextBatch();
       if (batch.count === 0) return;
-      await this.#options.copy.write(batch).durable;
+      // Few changes are left, but they can be large.
+      if (checkFreeSpace !== undefined) await checkFreeSpace();
+      await copy.write(batch).durable;
     }
   }
 
