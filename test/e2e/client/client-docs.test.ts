@@ -3,12 +3,12 @@
  * process must exit on its own.
  */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { transformSync } from 'rolldown/utils';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { runModule } from '../../support/cli/kvctl.ts';
+import { runKvctl, runModule } from '../../support/cli/kvctl.ts';
 import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
 import { KvdCluster } from '../../support/servers/kvd-process.ts';
@@ -101,6 +101,8 @@ const embedding = {
   code: `${opening.code}${embedded.map(({ code }) => `{\n${code}}\n`).join('')}await db.close();\n`,
 };
 
+const shownFile = /'(\w+\.(?:db|jsonl))'/g;
+
 const dataModeling = {
   name: 'data-modeling.md',
   code: `${modeling.map(({ code }) => code).join('')}await db.close();\n`,
@@ -113,6 +115,7 @@ test.each([embedding, dataModeling, ...programs])('docs/$name prints the documen
   const ports = await freePorts(shownPorts.length);
   const placed = code
     .replaceAll(/dataDir: (['`])/g, `dataDir: $1${directory}/`)
+    .replaceAll(shownFile, `'${directory}/$1'`)
     .replaceAll(/(?<=127\.0\.0\.1:)\d+/g, (port) => String(ports[shownPorts.indexOf(port)]));
   const { stdout, stderr, code: exitCode } = await runModule(transformSync('example.ts', placed).code);
   // One example fills its store.
@@ -123,6 +126,28 @@ test.each([embedding, dataModeling, ...programs])('docs/$name prints the documen
   for (const line of warnings) expect(line).toMatch(full);
   expect(stdout.split('\n').slice(0, -1)).toEqual(promised(code));
   expect(exitCode).toBe(0);
+});
+
+test('after the erasure in docs/data-modeling.md, no remaining file contains the data', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-erasure-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const onDisk = dataModeling.code
+    .replace('inMemory: true', `dataDir: '${directory}/data'`)
+    .replaceAll(shownFile, `'${directory}/$1'`);
+  expect(await runModule(transformSync('example.ts', onDisk).code)).toMatchObject({ code: 0, stderr: '' });
+  const page = readFileSync(join(root, 'docs', 'data-modeling.md'), 'utf8');
+  const restore = /(?<=^npx --no -- kvctl ).*/m.exec(page)![0].split(' ');
+  const args = restore.map((word) => (['clean.db', 'data-new'].includes(word) ? join(directory, word) : word));
+  expect(await runKvctl(args)).toMatchObject({ code: 0 });
+
+  const placesOf = (text: string): string[] => {
+    const paths = readdirSync(directory, { recursive: true, encoding: 'utf8' });
+    const files = paths.filter((path) => statSync(join(directory, path)).isFile());
+    const found = files.filter((path) => readFileSync(join(directory, path)).includes(text));
+    return [...new Set(found.map((path) => path.split('/')[0]!))].sort();
+  };
+  expect(placesOf('@example.com')).toEqual(['data']);
+  expect(placesOf('Lovelace')).toEqual(['clean.db', 'data', 'data-new']);
 });
 
 test('the examples compile as strict TypeScript', () => {
