@@ -52,17 +52,18 @@ export type { Space } from './space/space.ts';
 export { EndpointError } from './transport/endpoint.ts';
 export { grpcTransport } from './transport/grpc-channel.ts';
 export type { GrpcOptions, TlsOptions } from './transport/transport-options.ts';
-export {
-  type Atomic,
-  type AtomicMapOptions,
-  type AtomicOptions,
-  type AtomicPutOptions,
-  type AtomicValues,
-  type AtomicValuesWithRanges,
-  type AtomicWithRanges,
-  atomically,
-  type Isolation,
-} from './values/atomically.ts';
+export type {
+  Atomic,
+  AtomicMapOptions,
+  AtomicPutOptions,
+  AtomicTransaction,
+  AtomicTransactionValues,
+  AtomicValues,
+  AtomicValuesWithRanges,
+  AtomicWithRanges,
+} from './values/atomic.ts';
+export { type AtomicOptions, atomically } from './values/atomically.ts';
+export type { Isolation } from './values/attempt.ts';
 export { LiveMap, type LiveMapOptions, type MapChange } from './values/live-map.ts';
 export type { StandardSchema } from './values/standard-schema.ts';
 export { InvalidValueError, type ValueCodec } from './values/value-codec.ts';

@@ -69,6 +69,7 @@ export const laterOptionNames: ReadonlySet<string> = new Set([
   'localReads',
   'memoryBudgetBytes',
   'onCompleted',
+  'readOnly',
   'thread',
   'waitForQuorum',
   'waitForTimedOutHandlers',

@@ -3,7 +3,8 @@ import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
-import { type Atomic, type AtomicMapOptions, type AtomicValues, atomically } from './atomically.ts';
+import type { Atomic, AtomicMapOptions, AtomicValues } from './atomic.ts';
+import { atomically } from './atomically.ts';
 
 const validating = ['serializableSnapshot', 'serializable', 'repeatableReads'] as const;
 

@@ -3,7 +3,9 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { RpcError } from '../common/errors.ts';
 import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
-import { type Atomic, atomically, type Isolation } from './atomically.ts';
+import type { Atomic } from './atomic.ts';
+import { atomically } from './atomically.ts';
+import type { Isolation } from './attempt.ts';
 
 function setup() {
   const cluster = new MiniCluster();

@@ -12,6 +12,11 @@ import { isCompacted } from '../space/range-follower.ts';
 import { holdRevision, type RevisionHold } from '../space/revision-hold.ts';
 import type { Space } from '../space/space.ts';
 
+export interface MultiKeyRead<Value> {
+  readonly values: (Value | undefined)[];
+  readonly revision: number;
+}
+
 /** The default of `--max-txn-ops`. */
 const txnOpsDefault = 128;
 /** Concurrent transactions of one read. */
@@ -49,27 +54,39 @@ export class MultiKeyReader {
       deadlineMs === undefined ? call : { ...call, timeoutMs: Math.max(deadlineMs - clock.nowMs(), 0) };
     for (let attempt = 1; ; attempt++) {
       try {
-        return await this.#readAtOneRevision(keys, decode, remaining);
+        // The revision of a values-only read is current only for its own keys.
+        const callOf = (isOnlyRequest: boolean): CallOptions => (isOnlyRequest ? valuesOnly(remaining()) : remaining());
+        return (await this.#readAtOneRevision(keys, 0, decode, callOf)).values;
       } catch (error) {
         if (!isCompacted(error) || attempt === attemptsMax) throw error;
       }
     }
   }
 
+  /** Reads at `revision`, or at the current one if it is 0. Later reads may use the returned revision. */
+  readAt(keys: readonly Buffer[], revision: number, call: CallOptions): Promise<MultiKeyRead<KeyValue>> {
+    return this.#readAtOneRevision(
+      keys,
+      revision,
+      (kv) => kv,
+      () => call,
+    );
+  }
+
   async #readAtOneRevision<Value>(
     keys: readonly Buffer[],
+    requestedRevision: number,
     decode: (kv: KeyValue) => Value,
-    call: () => CallOptions,
-  ): Promise<(Value | undefined)[]> {
+    callOf: (isOnlyRequest: boolean) => CallOptions,
+  ): Promise<MultiKeyRead<Value>> {
     const values: (Value | undefined)[] = [];
     let batchKeys = this.#txnOpsMax;
-    let revision = 0;
+    let revision = requestedRevision;
     let hold: RevisionHold | undefined;
     try {
       while (values.length < keys.length) {
         const batches = batchesOf(keys, values.length, batchKeys, revision === 0 ? 1 : inFlightMax);
-        // The revision of a values-only read is current only for its own keys.
-        const options = keys.length <= batchKeys ? valuesOnly(call()) : call();
+        const options = callOf(keys.length <= batchKeys);
         let txns: TxnResponse[];
         try {
           txns = await Promise.all(batches.map((batch) => this.#space.kv.txn(txnOf(batch, revision), options)));
@@ -83,11 +100,10 @@ export class MultiKeyReader {
             values.push(kv && decode(kv));
           }
         }
-        if (revision > 0 || values.length === keys.length) continue;
-        revision = txns[0]!.header!.revision;
-        hold = holdRevision(this.#space, { key: keys[0]!, revision }, options);
+        revision ||= txns[0]!.header!.revision;
+        if (values.length < keys.length) hold ??= holdRevision(this.#space, { key: keys[0]!, revision }, options);
       }
-      return values;
+      return { values, revision };
     } finally {
       hold?.release();
     }

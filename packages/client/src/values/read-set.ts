@@ -4,40 +4,16 @@
  */
 import { type Key, keyFromBytes, keyToBytes } from '@quorate/base';
 import type { Compare, KeyValue } from '@quorate/proto';
-import type { CallOptions } from '../calls/call-options.ts';
 import { zeroKey } from '../common/bytes.ts';
 import { type KeySpan, spanAfter, spanHas, spanThrough } from '../kv/key-span.ts';
 import { compare } from '../kv/txn.ts';
-import { PageCursor } from '../space/pages.ts';
-import { isCompacted } from '../space/range-follower.ts';
-import type { Space } from '../space/space.ts';
+import type { Pair, RangeQuery as Query } from './atomic.ts';
+import type { TransactionReader } from './transaction-reader.ts';
 
-/** Keys read at a single revision. */
-export interface Snapshot {
-  /** The revision of the reads, or 0 before the first one. */
-  readonly revision: number;
-  readonly pairs: ReadonlyMap<Key, KeyValue | undefined>;
-}
-
-export interface ReadSetOptions {
-  /** Whether all reads use the revision of the first one. */
-  readonly readsOneRevision: boolean;
-  /** Keys fetched before this attempt, which count as its first read. */
-  readonly known: Snapshot;
-  readonly call: CallOptions;
-}
-
-export interface RangeQuery {
-  readonly span: KeySpan;
-  readonly reverse: boolean;
-  /** Maximum number of keys, or Infinity. */
-  readonly limit: number;
+export interface RangeQuery extends Query {
   /** The transaction's writes so far. A delete has no value. */
   readonly writes: ReadonlyMap<Key, { readonly value: Buffer | undefined }>;
 }
-
-/** A stored pair, or one that the transaction has written. */
-export type Pair = KeyValue | Pick<KeyValue, 'key' | 'value'>;
 
 /** A span in which no key may have been put after `revision`. */
 interface GuardedSpan {
@@ -51,26 +27,16 @@ interface RangeRead extends GuardedSpan {
   readonly written: readonly Key[];
 }
 
-const pageKeysMax = 1_000;
-
 export class ReadSet {
-  readonly #space: Space;
-  readonly #options: ReadSetOptions;
+  readonly #reader: TransactionReader;
   /** The version of each key that the callback has seen. An entry never changes. */
   readonly #reads = new Map<Key, KeyValue | undefined>();
   readonly #ranges: RangeRead[] = [];
   /** Reads of single keys, so that concurrent reads of a key share one request. */
   readonly #fetches = new Map<Key, Promise<KeyValue | undefined>>();
-  /** Revision of the first read, or 0 until it has completed. */
-  #revision: number;
-  /** The first read, which determines the revision of the others. */
-  #first: Promise<unknown> | undefined;
-  #wasCompacted = false;
 
-  constructor(space: Space, options: ReadSetOptions) {
-    this.#space = space;
-    this.#options = options;
-    this.#revision = options.known.revision;
+  constructor(reader: TransactionReader) {
+    this.#reader = reader;
   }
 
   /** The keys that were read individually. */
@@ -86,15 +52,10 @@ export class ReadSet {
     return this.#reads.size === 0 && !this.hasRanges;
   }
 
-  /** True if a read failed because its revision was compacted. */
-  get wasCompacted(): boolean {
-    return this.#wasCompacted;
-  }
-
   /** Returns the stored version of a key. */
   async get(key: Key): Promise<KeyValue | undefined> {
     if (this.#reads.has(key)) return this.#reads.get(key);
-    const fetch = this.#fetches.get(key) ?? this.#fetch(key);
+    const fetch = this.#fetches.get(key) ?? this.#reader.get(key);
     this.#fetches.set(key, fetch);
     const kv = await fetch;
     // A concurrent range may have returned another version first.
@@ -102,27 +63,27 @@ export class ReadSet {
     return this.#reads.get(key);
   }
 
+  /** Starts reading the keys in batches. The caller must then call {@link get} for each. */
+  fetchTogether(keys: readonly Key[]): void {
+    const unread = [...new Set(keys)].filter((key) => !this.#reads.has(key) && !this.#fetches.has(key));
+    const fetch = this.#reader.getMany(unread);
+    for (const [i, key] of unread.entries())
+      this.#fetches.set(
+        key,
+        fetch.then((kvs) => kvs[i]),
+      );
+  }
+
   /** Returns the pairs of a range as the transaction sees them, in order. */
   range(query: RangeQuery): Promise<Pair[]> {
-    return this.#atRevision(async (revision) => {
-      const { span, reverse, limit } = query;
-      const deletedCount = [...this.#overlay(query).values()].filter((pair) => pair === undefined).length;
-      const paging = { span, reverse, revision, pageKeys: Math.min(limit + deletedCount, pageKeysMax) };
-      const stored: KeyValue[] = [];
-      let readAt = revision;
-      const cursor = new PageCursor(this.#space, paging, this.#options.call);
-      for (;;) {
-        const { kvs, header } = await cursor.next();
-        readAt ||= header.revision;
-        this.#revision ||= readAt;
-        stored.push(...kvs);
-        if (cursor.hasMore && stored.length < limit) continue;
-        // A concurrent read can hide a stored key, so the overlay is rebuilt, and the page may not be enough.
-        const overlay = this.#overlay(query);
-        const merged = new Map([...stored.map((kv) => [keyFromBytes(kv.key), kv] as const), ...overlay]);
-        const visibleCount = stored.filter(({ key }) => merged.get(keyFromBytes(key)) !== undefined).length;
-        if (!cursor.hasMore || visibleCount >= limit) return this.#recordRange(query, merged, readAt);
-      }
+    const { span, reverse, limit } = query;
+    const deletedCount = [...this.#overlay(query).values()].filter((pair) => pair === undefined).length;
+    return this.#reader.range({ span, reverse, pageKeys: limit + deletedCount }, ({ kvs, revision, hasMore }) => {
+      if (hasMore && kvs.length < limit) return undefined;
+      // A concurrent read can hide a stored key, so the overlay is rebuilt, and the page may not be enough.
+      const merged = new Map([...kvs.map((kv) => [keyFromBytes(kv.key), kv] as const), ...this.#overlay(query)]);
+      const visibleCount = kvs.filter(({ key }) => merged.get(keyFromBytes(key)) !== undefined).length;
+      return !hasMore || visibleCount >= limit ? this.#recordRange(query, merged, revision) : undefined;
     });
   }
 
@@ -134,36 +95,12 @@ export class ReadSet {
     if (this.isEmpty) return [];
     const reads = [...this.#reads].map(([key, kv]) => compare.modRevision(keyToBytes(key), '=', kv?.modRevision ?? 0));
     const unread = guardedKeys.filter((key) => !this.#reads.has(key));
-    const guards = unread.map((key) => compare.modRevision(keyToBytes(key), '<', this.#revision + 1));
+    const guards = unread.map((key) => compare.modRevision(keyToBytes(key), '<', this.#reader.revision + 1));
     const spans = this.#ranges.flatMap(({ span, revision, written }) => {
       const ignored = written.filter((key) => !this.#reads.has(key) && !unread.includes(key));
       return splitAround(span, ignored).map((part) => ({ span: part, revision }));
     });
     return [...reads, ...guards, ...withoutCovered(spans).map(compareSpan)];
-  }
-
-  async #fetch(key: Key): Promise<KeyValue | undefined> {
-    const { known, call } = this.#options;
-    if (known.pairs.has(key)) return known.pairs.get(key);
-    return this.#atRevision(async (revision) => {
-      const { kvs, header } = await this.#space.kv.get(keyToBytes(key), revision === 0 ? {} : { revision }, call);
-      this.#revision ||= header?.revision ?? 0;
-      return kvs[0];
-    });
-  }
-
-  /** Calls `read` with the revision that it must use, or 0 for the current one. */
-  async #atRevision<T>(read: (revision: number) => Promise<T>): Promise<T> {
-    const { readsOneRevision } = this.#options;
-    if (readsOneRevision && this.#revision === 0 && this.#first !== undefined) await this.#first;
-    const reading = read(readsOneRevision ? this.#revision : 0);
-    this.#first ??= reading;
-    try {
-      return await reading;
-    } catch (error) {
-      this.#wasCompacted ||= isCompacted(error);
-      throw error;
-    }
   }
 
   /** Returns the earlier reads and writes in a range, which take precedence over its stored pairs. */

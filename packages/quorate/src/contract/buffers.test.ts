@@ -59,7 +59,7 @@ type Method =
   | Exclude<TakingBytes<Exports, ''>, 'Client' | 'grpcTransport'>
   | Exclude<Members<Exports>, 'LiveMap.open'>
   | Members<Omit<Instances, 'Values'> & { Values: api.Values<Uint8Array>; Atomic: api.Atomic }>
-  | `Atomic.${TakingBytes<api.AtomicWithRanges['text'], 'text.'>}`
+  | `Atomic.${TakingBytes<api.AtomicTransaction['text'], 'text.'>}`
   | `rpc.${Members<api.Stubs>}`;
 
 /** What a case works with. Its keys `a` and `b` exist, and have the values `1` and `2`. */
@@ -214,6 +214,8 @@ const cases: Record<Method, Case> & Record<`${Method} ${string}`, Case> = {
     }),
   'Atomic.delete': ({ db, key, overwrite }) => atomically(db, async (atomic) => overwrite(atomic.delete(key('a')))),
   'Atomic.text.get': ({ db, key, overwrite }) => atomically(db, ({ text }) => overwrite(text.get(key('a')))),
+  'Atomic.text.getMany': ({ db, key, overwrite }) => atomically(db, ({ text }) => overwrite(text.getMany([key('a')]))),
+  'Atomic.text.delete': ({ db, key, overwrite }) => atomically(db, ({ text }) => overwrite(text.delete(key('a')))),
   'Atomic.text.map': ({ db, key, overwrite }) =>
     atomically(db, async ({ text }) => [
       ...(await overwrite(text.map(key(''), { start: key('a'), end: key('b') }))).values(),

@@ -1,0 +1,190 @@
+/** The argument of the callback of `atomically`: its types, and the parsing and encoding of its calls. */
+import { type Key, keyFromBytes, keyToBytes } from '@quorate/base';
+import type { KeyValue, RequestOp } from '@quorate/proto';
+import { type CallOptions, callNames } from '../calls/call-options.ts';
+import { checkValueTtl } from '../calls/ttl-leases.ts';
+import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { type OptionTable, parseStrictOptions } from '../common/check-options.ts';
+import { boundNames, type KeyBounds, type KeySpan, parseLimit, spanOf } from '../kv/key-span.ts';
+import { type PutOptions, parsePutOptions } from '../kv/ranges.ts';
+import { op } from '../kv/txn.ts';
+import { parseKeys } from './get-many.ts';
+import { jsonCodec, readValue, textCodec, type ValueCodec } from './value-codec.ts';
+
+/** Options for writing a key inside {@link atomically}. */
+export interface AtomicPutOptions extends Pick<PutOptions, 'lease' | 'ignoreLease'> {
+  /**
+   * Time to live in seconds: the key expires unless it is overwritten. Cannot be combined with
+   * `lease`.
+   */
+  readonly ttl?: number;
+}
+
+/** Typed access to values inside a transaction, the counterpart of {@link Values}. */
+export interface AtomicValues<Base> {
+  /**
+   * Returns the value, or undefined if the key does not exist. Sees the transaction's own writes.
+   */
+  get<Value extends Base = Base>(key: Bytes): Promise<Value | undefined>;
+  /** Writes a value when the transaction commits. */
+  put<Value extends Base = Base>(key: Bytes, value: Value, options?: AtomicPutOptions): void;
+}
+
+/** The reads and writes of one transaction. Valid only until the callback returns. */
+export interface Atomic {
+  /** Reads and writes JSON values: `await atomic.json.get<User>('user/1')`. */
+  readonly json: AtomicValues<unknown>;
+  /** Reads and writes string values. */
+  readonly text: AtomicValues<string>;
+  /**
+   * Returns the value, or undefined if the key does not exist. Sees the transaction's own writes.
+   */
+  get(key: Bytes): Promise<Buffer | undefined>;
+  /**
+   * Returns the key's mod revision, or 0 if it does not exist. Ignores the transaction's own
+   * writes.
+   */
+  revision(key: Bytes): Promise<number>;
+  /** Writes a key when the transaction commits. */
+  put(key: Bytes, value: Bytes, options?: AtomicPutOptions): void;
+  /** Deletes a key when the transaction commits. */
+  delete(key: Bytes): void;
+}
+
+/** Options of {@link AtomicValuesWithRanges.map}. */
+export interface AtomicMapOptions extends KeyBounds {
+  /** Returns the keys in descending order. */
+  readonly reverse?: boolean;
+  /** Returns only keys after this one, in the direction of the read. */
+  readonly after?: Bytes | null | undefined;
+  /** Maximum number of keys. Default: 0, for no limit. */
+  readonly limit?: number | undefined;
+}
+
+/** Typed access to values and ranges inside a transaction. */
+export interface AtomicValuesWithRanges<Base> extends AtomicValues<Base> {
+  /**
+   * Reads the keys under `prefix` into a Map, in key order. Sees the transaction's own writes. The
+   * commit conflicts if a key was added, modified or deleted in the range, which ends at the last
+   * returned key if the result reaches `limit`.
+   *
+   * Without `readOnly`, the range and each of its keys count toward the server's limit of operations
+   * per transaction, 128 by default. Beyond it, `atomically` rejects and writes nothing.
+   */
+  map<Value extends Base = Base>(prefix: Bytes, options?: AtomicMapOptions): Promise<Map<string, Value>>;
+}
+
+/** An {@link Atomic} that also reads ranges. */
+export interface AtomicWithRanges extends Atomic {
+  /** Reads and writes JSON values: `await atomic.json.map<User>('user/', { limit: 10 })`. */
+  readonly json: AtomicValuesWithRanges<unknown>;
+  /** Reads and writes string values. */
+  readonly text: AtomicValuesWithRanges<string>;
+}
+
+/** The `json` and `text` of an {@link AtomicTransaction}. */
+export interface AtomicTransactionValues<Base> extends AtomicValuesWithRanges<Base> {
+  /**
+   * Returns the values of several keys in the same order, with undefined for each key that does not
+   * exist. Works like `get` for each key, in fewer requests.
+   */
+  getMany<Value extends Base = Base>(keys: Iterable<Bytes> & object): Promise<(Value | undefined)[]>;
+  /** Deletes a key when the transaction commits. */
+  delete(key: Bytes): void;
+}
+
+/** The argument of the callback of {@link atomically}. Its methods can be destructured. */
+export interface AtomicTransaction extends AtomicWithRanges {
+  /** Reads and writes JSON values: `await atomic.json.getMany<User>(['user/1', 'user/2'])`. */
+  readonly json: AtomicTransactionValues<unknown>;
+  /** Reads and writes string values. */
+  readonly text: AtomicTransactionValues<string>;
+}
+
+/** A stored pair, or one that the transaction has written. */
+export type Pair = KeyValue | Pick<KeyValue, 'key' | 'value'>;
+
+export interface RangeQuery {
+  readonly prefix: Key;
+  readonly span: KeySpan;
+  readonly reverse: boolean;
+  /** Maximum number of keys, or Infinity. */
+  readonly limit: number;
+}
+
+export interface Write {
+  readonly op: RequestOp;
+  /** TTL in seconds. The lease is attached at commit time. */
+  readonly ttl?: number | undefined;
+  /** The new value, or undefined for a delete. */
+  readonly value: Buffer | undefined;
+}
+
+/** The keys as one run of the callback sees them, including its own writes. */
+export interface TransactionView {
+  get(key: Key): Promise<Buffer | undefined>;
+  getMany(keys: readonly Key[]): Promise<(Buffer | undefined)[]>;
+  /** Returns the stored version of a key, regardless of the transaction's writes. */
+  stored(key: Key): Promise<KeyValue | undefined>;
+  range(query: RangeQuery): Promise<Pair[]>;
+  write(key: Key, write: Write): void;
+}
+
+const ttlNames: OptionTable<CallOptions & Pick<AtomicPutOptions, 'ttl'>> = { ...callNames, ttl: true };
+
+const mapNames: OptionTable<AtomicMapOptions> = { ...boundNames, reverse: 'flag', after: true, limit: 'number' };
+
+export function atomicOf(view: TransactionView): AtomicTransaction {
+  return {
+    json: valuesOf(view, jsonCodec),
+    text: valuesOf(view, textCodec),
+    get: async (key) => view.get(keyOf(key)),
+    revision: async (key) => (await view.stored(keyOf(key)))?.modRevision ?? 0,
+    put: (key, value, options) => put(view, key, value, options),
+    delete: (key) => remove(view, key),
+  };
+}
+
+export function keyOf(key: Bytes): Key {
+  return keyFromBytes(toBuffer(key));
+}
+
+function valuesOf<Base>(view: TransactionView, codec: ValueCodec<Base>): AtomicTransactionValues<Base> {
+  const decode = <Value>(key: Key, value: Buffer | undefined): Value | undefined =>
+    value && (readValue(codec, { key: keyToBytes(key), value }) as unknown as Value);
+  return {
+    get: async <Value extends Base>(given: Bytes) => {
+      const key = keyOf(given);
+      return decode<Value>(key, await view.get(key));
+    },
+    getMany: async <Value extends Base>(given: Iterable<Bytes>) => {
+      const keys = parseKeys(given).map((key) => keyFromBytes(key));
+      return (await view.getMany(keys)).map((value, i) => decode<Value>(keys[i]!, value));
+    },
+    map: async <Value extends Base>(prefix: Bytes, options: AtomicMapOptions = {}) => {
+      const pairs = await view.range(parseRange(prefix, options));
+      return new Map(pairs.map((pair) => [pair.key.toString(), readValue(codec, pair) as Value]));
+    },
+    put: (key, value, options) => put(view, key, codec.encode(value), options),
+    delete: (key) => remove(view, key),
+  };
+}
+
+function parseRange(prefix: Bytes, given: AtomicMapOptions): RangeQuery {
+  const options = parseStrictOptions('map', given, mapNames);
+  const span = spanOf(prefix, { ...options, after: options.after ?? undefined });
+  return { prefix: keyOf(prefix), span, reverse: options.reverse ?? false, limit: parseLimit(options.limit) };
+}
+
+function put(view: TransactionView, key: Bytes, value: Bytes, options: AtomicPutOptions | undefined): void {
+  const { ttl, ...rest } = parsePutOptions(options, ttlNames);
+  if (ttl !== undefined) checkValueTtl(ttl);
+  if (ttl !== undefined && (rest.lease !== undefined || rest.ignoreLease === true))
+    throw new TypeError('ttl creates its own lease: omit lease and ignoreLease');
+  const request = op.put(key, value, rest);
+  view.write(keyOf(key), { op: request, ttl, value: request.requestPut!.value });
+}
+
+function remove(view: TransactionView, key: Bytes): void {
+  view.write(keyOf(key), { op: op.delete(key), value: undefined });
+}

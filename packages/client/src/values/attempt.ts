@@ -1,0 +1,155 @@
+/** One run of a transaction's callback: buffers its writes, and commits them if its reads are still current. */
+import { type Key, keyToBytes } from '@quorate/base';
+import { type Compare, type KeyValue, KvError, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
+import type { CallOptions } from '../calls/call-options.ts';
+import { withTtlLeases } from '../calls/ttl-leases.ts';
+import { isTooLarge } from '../common/error-kinds.ts';
+import { op } from '../kv/txn.ts';
+import { isCompacted } from '../space/range-follower.ts';
+import type { Space } from '../space/space.ts';
+import {
+  type AtomicTransaction,
+  atomicOf,
+  type Pair,
+  type RangeQuery,
+  type TransactionView,
+  type Write,
+} from './atomic.ts';
+import { ReadSet } from './read-set.ts';
+import { type Snapshot, snapshotOf, TransactionReader } from './transaction-reader.ts';
+
+/**
+ * Isolation level of {@link atomically}.
+ *
+ * - `serializableSnapshot`: like `serializable`, and the commit also fails if a key that it writes
+ *   was put since the first read.
+ * - `serializable`: reads see one revision; the commit fails if a key or a range that was read has
+ *   changed.
+ * - `repeatableReads`: reads may see different revisions, so a range that is read again may have new
+ *   keys; the commit fails if a key or a range that was read has changed.
+ * - `readCommitted`: reads may see different revisions, and the commit checks nothing.
+ */
+export type Isolation = (typeof isolations)[number];
+
+export const isolations = ['serializableSnapshot', 'serializable', 'repeatableReads', 'readCommitted'] as const;
+
+export interface AttemptOptions {
+  readonly isolation: Isolation;
+  readonly known: Snapshot;
+  /** The options of its reads. */
+  readonly reading: CallOptions;
+}
+
+const noLeases: ReadonlyMap<number, bigint> = new Map();
+
+export class Attempt implements TransactionView {
+  readonly #space: Space;
+  readonly #isolation: Isolation;
+  readonly #reader: TransactionReader;
+  readonly #reads: ReadSet;
+  readonly #writes = new Map<Key, Write>();
+  /** The prefixes of the ranges that were read. */
+  readonly #prefixes: Key[] = [];
+  /** True once the callback has returned. */
+  #hasReturned = false;
+
+  constructor(space: Space, { isolation, known, reading }: AttemptOptions) {
+    const readsOneRevision = isolation === 'serializable' || isolation === 'serializableSnapshot';
+    this.#space = space;
+    this.#isolation = isolation;
+    this.#reader = new TransactionReader(space, { readsOneRevision, known, call: reading });
+    this.#reads = new ReadSet(this.#reader);
+  }
+
+  /** The keys and prefixes that were read or written. */
+  get keys(): ReadonlySet<Key> {
+    return new Set([...this.#reads.singleKeys, ...this.#prefixes, ...this.#writes.keys()]);
+  }
+
+  /** Runs the callback. Returns its result, or `stale` if the read revision was compacted. */
+  async try<T>(body: (atomic: AtomicTransaction) => T | Promise<T>): Promise<{ readonly returned: T } | 'stale'> {
+    try {
+      return { returned: await body(atomicOf(this)) };
+    } catch (error) {
+      // The callback's own `compacted` errors are not retried.
+      if (this.#reader.wasCompacted && isCompacted(error)) return 'stale';
+      throw error;
+    }
+  }
+
+  async get(key: Key): Promise<Buffer | undefined> {
+    const write = this.#writes.get(key);
+    return write === undefined ? (await this.#reads.get(key))?.value : write.value;
+  }
+
+  getMany(keys: readonly Key[]): Promise<(Buffer | undefined)[]> {
+    this.#reads.fetchTogether(keys.filter((key) => !this.#writes.has(key)));
+    return Promise.all(keys.map((key) => this.get(key)));
+  }
+
+  stored(key: Key): Promise<KeyValue | undefined> {
+    return this.#reads.get(key);
+  }
+
+  range(query: RangeQuery): Promise<Pair[]> {
+    this.#prefixes.push(query.prefix);
+    return this.#reads.range({ ...query, writes: new Map(this.#writes) });
+  }
+
+  write(key: Key, write: Write): void {
+    // Such a write would be silently lost.
+    if (this.#hasReturned) throw new Error('write after the callback of atomically has returned: await each call');
+    this.#writes.set(key, write);
+  }
+
+  /** Commits the writes. Returns undefined on success, or the current read set after a conflict. */
+  async commit(call: CallOptions): Promise<Snapshot | undefined> {
+    this.#hasReturned = true;
+    const keys = this.#reads.singleKeys;
+    if (this.#reads.isEmpty && this.#writes.size === 0) return undefined;
+    const ttls = new Set([...this.#writes.values()].flatMap(({ ttl }) => ttl ?? []));
+    let response: TxnResponse;
+    if (ttls.size === 0) response = await this.#send(keys, noLeases, call);
+    else {
+      const expiring = [...this.#writes].flatMap(([key, { ttl }]) => (ttl === undefined ? [] : key));
+      await withTtlLeases(this.#space, { ttls, keys: expiring }, call, async (leases) => {
+        response = await this.#send(keys, leases, call);
+        // A retry may have conflicted with its own first attempt, whose keys need the leases.
+        return response.succeeded || call.retry === 'always';
+      });
+    }
+    return response!.succeeded ? undefined : snapshotOf(keys, response!);
+  }
+
+  #send(reads: readonly Key[], leases: ReadonlyMap<number, bigint>, call: CallOptions): Promise<TxnResponse> {
+    const success = [...this.#writes.values()].map((write) => opOf(write, leases));
+    // On conflict, fetch the read set for the next attempt in the same request.
+    const failure = reads.map((key) => op.get(keyToBytes(key)));
+    const compare = this.#checks();
+    const sent = this.#space.kv.txn({ compare, success, failure }, call);
+    if (!this.#reads.hasRanges) return sent;
+    return sent.catch((error: unknown) => Promise.reject(explainSize(error, compare.length, success.length)));
+  }
+
+  #checks(): Compare[] {
+    if (this.#isolation === 'readCommitted') return [];
+    return this.#reads.comparisons(this.#isolation === 'serializableSnapshot' ? [...this.#writes.keys()] : []);
+  }
+}
+
+function opOf({ op, ttl }: Write, leases: ReadonlyMap<number, bigint>): RequestOp {
+  if (ttl === undefined) return op;
+  return RequestOp.create({ requestPut: PutRequest.create({ ...op.requestPut, lease: leases.get(ttl)! }) });
+}
+
+/** Explains why a commit with ranges was too large. Returns any other error unchanged. */
+function explainSize(cause: unknown, compareCount: number, writeCount: number): unknown {
+  const hasTooManyOps = cause instanceof KvError && cause.code === 'tooManyOps';
+  if (!hasTooManyOps && !isTooLarge(cause)) return cause;
+  const error = new KvError(hasTooManyOps ? 'tooManyOps' : 'requestTooLarge', { cause });
+  error.message =
+    `atomically wrote nothing, because the transaction is too large (keys and ranges to check: ${compareCount}, ` +
+    `writes: ${writeCount}); give map a limit or narrower bounds, write less, or raise ` +
+    (hasTooManyOps ? 'maxTxnOps (--max-txn-ops)' : 'maxRequestBytes (--max-request-bytes)');
+  return error;
+}
