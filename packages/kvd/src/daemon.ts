@@ -16,6 +16,7 @@ import { standalonePeerUrl, startMember } from '@quorate/formation';
 import {
   acquireDataDir,
   type DataDir,
+  NodeDisk,
   nodeClock,
   nodeRuntime,
   notifyServiceManager,
@@ -37,6 +38,7 @@ import {
   type MemberConfig,
   type Runtime,
   recoveryGuide,
+  refuseOldWal,
   type StartError,
   storeName,
   walDirectory,
@@ -188,6 +190,7 @@ export class Daemon {
       startSignal: this.#stopped.signal,
     };
     const runtime = { ...this.#runtime(dataDir, walDir, peers), ...discovery, tokenSigner, writeAudit };
+    if (walDir !== undefined) await refuseOldWal(new NodeDisk(dataDir.pinned), runtime);
     const isNew = (await runtime.disk.list(walDirectory)).length === 0;
     const config = await this.#memberConfig(isNew);
     if (isNew) await checkInitialCluster({ ...this.#config, member: config }, this.#options.resolveHost);

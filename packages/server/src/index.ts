@@ -119,6 +119,7 @@ export {
 } from './start/bootstrap.ts';
 export { corruptStoreName, prepareReplay } from './start/rebuild.ts';
 export { chooseProcedure, diagnose, withProcedure } from './start/recovery.ts';
+export { refuseOldWal } from './start/restored-wal.ts';
 export { bumpMemberRevision } from './start/revision-bump.ts';
 export { removeIndexFile } from './state/index-file.ts';
 export type { LiveState } from './state/live-state.ts';

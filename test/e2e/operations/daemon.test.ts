@@ -1,5 +1,7 @@
 /** Tests the kvd process: startup errors, configuration and shutdown. */
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,7 +10,7 @@ import { needs } from '@quorate/base/testing';
 import { HealthCheckRequest, services } from '@quorate/proto';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { CommandSession } from '../../support/cli/command-session.ts';
-import { type CommandResult, runCommand } from '../../support/cli/kvctl.ts';
+import { type CommandResult, runCommand, runKvctlHere } from '../../support/cli/kvctl.ts';
 import { RawClient } from '../../support/clients/raw-client.ts';
 import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
@@ -213,6 +215,50 @@ describe('a running kvd', () => {
     await member.healthy();
     expect((await client.range({ key: Buffer.from('a') })).kvs[0]?.value.toString()).toBe('b');
     client.close();
+  });
+
+  test('refuses to replay an old --wal-dir into a restored store, and starts with a copy of the new WAL', async () => {
+    const [dataDir, walDir, file] = ['data', 'wal', 'backup.db'].map((name) => join(directory, name)) as [
+      string,
+      string,
+      string,
+    ];
+    const [clientPort = 0, peerPort = 0] = await freePorts(2);
+    const args = ['--data-dir', dataDir, '--wal-dir', walDir, ...urls(clientPort, peerPort)];
+    const peerUrl = `http://127.0.0.1:${peerPort}`;
+    const kvctl = async (...words: string[]): Promise<string> => {
+      const result = await runKvctlHere({ args: words }, `127.0.0.1:${clientPort}`);
+      expect(result).toMatchObject({ code: 0 });
+      return result.stdout;
+    };
+    const whileRunning = async (use: () => Promise<unknown>): Promise<void> => {
+      const child = spawn(process.execPath, [kvdProgram, ...args], { stdio: 'ignore' });
+      const exited = once(child, 'exit');
+      try {
+        await use();
+      } finally {
+        child.kill();
+        await exited;
+      }
+    };
+    await whileRunning(async () => {
+      await kvctl('--dial-timeout=30s', '--command-timeout=30s', 'put', 'a', 'saved');
+      await kvctl('snapshot', 'save', file);
+      await kvctl('put', 'a', 'unwanted');
+    });
+    rmSync(dataDir, { recursive: true });
+    const member = ['--initial-cluster', `default=${peerUrl}`, '--initial-advertise-peer-urls', peerUrl];
+    await kvctl('snapshot', 'restore', file, '--data-dir', dataDir, ...member);
+    const walFiles = () => readdirSync(walDir).map((name) => readFileSync(join(walDir, name)));
+    const before = Buffer.concat(walFiles());
+    expect(await run(args)).toMatchObject({ code: 1, stderr: expect.stringContaining('--wal-dir has another one') });
+    expect(Buffer.concat(walFiles()).equals(before)).toBe(true);
+
+    renameSync(walDir, `${walDir}.old`);
+    cpSync(join(dataDir, 'wal'), walDir, { recursive: true });
+    await whileRunning(async () => {
+      expect(await kvctl('--dial-timeout=30s', '--command-timeout=30s', 'get', 'a')).toBe('a\nsaved\n');
+    });
   });
 
   test('uses only the config file when it has one', async () => {
