@@ -2,17 +2,19 @@ import { ConsistentIndex, consistentIndexRow, MembershipStore } from '@quorate/a
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
 import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
+import { rowKey } from '@quorate/mvcc';
 import {
   AuthUserAddRequest,
   AuthUserChangePasswordRequest,
   ConfState,
   InternalRaftRequest,
+  KeyValue,
   LeaseGrantRequest,
   MemberRecord,
   PutRequest,
   User,
 } from '@quorate/proto';
-import { backupOf } from '@quorate/server/testing';
+import { backupOf, storedRow } from '@quorate/server/testing';
 import { crc32c } from '@quorate/wal';
 import { expect, test } from 'vitest';
 import { change, EtcdLogFiles, memberChange, message, snapshotFile } from '../testing/etcd-data.ts';
@@ -79,7 +81,8 @@ async function importOf(
     logDirectory: 'wal',
     disk: new MemoryDisk(),
     backends,
-    clock: new ManualClock(),
+    // Loading the index of a store with keys yields to the event loop.
+    clock: Object.assign(new ManualClock(), { soon: (callback: () => void) => void setImmediate(callback) }),
     random: new SeededRandom(1),
     logger: silentLogger,
     checksum: crc32c,
@@ -193,4 +196,15 @@ test('rejects an unknown request type and suggests a workaround', async () => {
   await expect(importOf({ db: await storeAt(0) }, log)).rejects.toThrow(
     /^entry 2 of etcd's log cannot be applied \(unknown request 1400.*\); restart etcd .* save a snapshot/,
   );
+});
+
+test('detaches a key from a nonexistent lease before it applies the WAL', async () => {
+  const db = await storeAt(1);
+  const key = rowKey(2, 0, false);
+  const record = KeyValue.create({ key: Buffer.from('a'), createRevision: 2, modRevision: 2, version: 1, lease: 6n });
+  db.put(buckets.key, key, storedRow(key, KeyValue.encode(record)));
+  const log = logOfMember();
+  log.entry({ index: 2, data: put('b', '1') });
+  log.commit(2);
+  expect(await importOf({ db }, log)).toMatchObject({ keys: ['a', 'b'], detachedKeys: ['a'] });
 });

@@ -5,12 +5,13 @@
  */
 
 import { type Backend, buckets, isOfflineBatchFull } from '@quorate/backend';
-import { type Disk, joinPath, type MemberId } from '@quorate/base';
+import { type Disk, joinPath, type Key, type MemberId } from '@quorate/base';
 import { BulkCommits, type Checksum, type SnapshotRow, storeName } from '@quorate/server';
 import { BackupError } from '../backup-error.ts';
 import { readEtcdFile, readEtcdMetadata } from '../restore/etcd-file.ts';
 import type { EtcdMember, EtcdMetadata } from '../restore/etcd-rows.ts';
 import type { InitialCluster } from '../restore/initial-cluster.ts';
+import { detachOrphanKeys } from '../restore/orphan-keys.ts';
 import { bootstrapMember, type NewMemberOptions, type Restored } from '../restore/restore.ts';
 import { type EtcdLog, hasFirstSegment, readEtcdLog, withFile } from './etcd-log.ts';
 import { configurationOf, EtcdMembers, newestConfiguration, noConfiguration } from './etcd-members.ts';
@@ -65,7 +66,7 @@ export async function importEtcd(options: ImportOptions): Promise<Imported> {
   const { log, members } = await logAndMembers(options, metadata);
   const old = { memberId: log.memberId, members };
   const cluster = options.initialClusterFor(old);
-  await fillStore(path, options);
+  const detachedKeys = await fillStore(path, options);
   const entries = log.entries(metadata.index);
   const revision = await replayEtcdLog({ ...options, store: await backends.open(storeName), entries });
   const store = await backends.open(storeName);
@@ -77,7 +78,7 @@ export async function importEtcd(options: ImportOptions): Promise<Imported> {
     // join one cluster, because one may have applied entries that the others never saw.
     const origin = cluster.members.length > 1 ? [BigInt(last.index), BigInt(last.term)] : [];
     const made = await bootstrapMember(store, { ...options, ...cluster }, origin);
-    return { ...made, revision, old, last };
+    return { ...made, revision, detachedKeys, old, last };
   } finally {
     await store.close();
   }
@@ -135,7 +136,8 @@ async function logAndMembers(
   return { log, members: followed.list() };
 }
 
-async function fillStore(path: string, { source, backends, checksum }: ImportOptions): Promise<void> {
+/** Copies etcd's store, and returns the keys that had to be detached from their leases. */
+async function fillStore(path: string, { source, backends, checksum }: ImportOptions): Promise<Key[]> {
   const store: Backend = await backends.open(storeName);
   const onRows = (rows: readonly SnapshotRow[]): void => {
     for (const { bucket, key, value } of rows) store.put(bucket, key, value);
@@ -144,6 +146,7 @@ async function fillStore(path: string, { source, backends, checksum }: ImportOpt
   const onBatch = (): Promise<void> => commits.staged();
   try {
     await withFile(source, path, (file) => readEtcdFile(file, { onRows, onBatch }, checksum));
+    return await detachOrphanKeys(store, checksum);
   } finally {
     await store.close();
   }

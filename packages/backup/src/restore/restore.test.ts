@@ -2,8 +2,8 @@ import { ConsistentIndex, MembershipStore, readConsistentIndex, withNeeded } fro
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
 import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { compactionMarks, decodeMark, encodeMark } from '@quorate/mvcc';
-import { ConfState, MemberRecord } from '@quorate/proto';
+import { compactionMarks, decodeMark, encodeMark, rowKey as rowKeyAt } from '@quorate/mvcc';
+import { ConfState, KeyValue, LeaseRecord, MemberRecord } from '@quorate/proto';
 import {
   computeClusterId,
   computeMemberId,
@@ -19,7 +19,7 @@ import { BackupError } from '../backup-error.ts';
 import { type Restored, type RestoreOptions, restoreBackup } from './restore.ts';
 
 const rowKey = '\0\0\0\0\0\0\0\x07_\0\0\0\0\0\0\0\0';
-const row = storedRow(rowKey, Buffer.from('record'));
+const row = storedRow(rowKey, KeyValue.encode(KeyValue.create({ key: Buffer.from('key') })));
 const ids = ['http://a:1', 'http://b:1'].map((url) => computeMemberId([url], 'new'));
 const members = ['a', 'b'].map((name) => ({ name, peerUrls: [`http://${name}:1`] }));
 
@@ -154,6 +154,30 @@ describe('restored directory', { timeout: 60_000 }, () => {
     }
     expect(store.range(buckets.key, { from: '' })).toEqual([{ key: rowKey, value: row }]);
     expect(store.get(buckets.meta, compactionMarks.scheduled)).toBeUndefined();
+  });
+
+  test('detaches live keys from nonexistent leases, and changes no other version', async () => {
+    const old = await oldStore();
+    old.remove(buckets.key, rowKey);
+    old.put(buckets.lease, '\0\0\0\0\0\0\0\x05', LeaseRecord.encode(LeaseRecord.create({ id: 5n, ttl: 60 })));
+    const rowsWith = (orphanLease: bigint) =>
+      [
+        { name: 'orphan', lease: 6n },
+        { name: 'orphan', lease: orphanLease },
+        { name: 'leased', lease: 5n },
+        { name: 'rewritten', lease: 6n },
+        { name: 'rewritten', lease: 0n },
+        { name: 'expired', lease: 6n },
+        { name: 'expired', lease: 0n, isTombstone: true },
+      ].map(({ name, lease, isTombstone = false }, i) => {
+        const key = rowKeyAt(i + 2, 0, isTombstone);
+        const record = KeyValue.create({ key: Buffer.from(name), value: Buffer.from('v'), modRevision: i + 2, lease });
+        return { key, value: storedRow(key, KeyValue.encode(record)) };
+      });
+    for (const { key, value } of rowsWith(6n)) old.put(buckets.key, key, value);
+    const { store, detachedKeys, revision } = await restore(await backupOf(old));
+    expect(store.range(buckets.key, { from: '' })).toEqual(rowsWith(0n));
+    expect({ detachedKeys, revision }).toEqual({ detachedKeys: ['orphan'], revision: 8 });
   });
 
   test('marks everything below a bumped revision as compacted', async () => {

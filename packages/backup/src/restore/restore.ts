@@ -26,6 +26,7 @@ import {
   type ClusterId,
   type Disk,
   type DiskFile,
+  type Key,
   type MemberId,
   noCrashPoints,
   randomId,
@@ -54,6 +55,7 @@ import { type BackupRead, readBackup } from './backup-file.ts';
 import { RevisionTracker } from './backup-status.ts';
 import type { FileFormat } from './etcd-file.ts';
 import type { BootstrapMember } from './initial-cluster.ts';
+import { detachOrphanKeys } from './orphan-keys.ts';
 
 /** The location of a new data directory, and the cluster that its member belongs to. */
 export interface NewMemberOptions {
@@ -94,6 +96,8 @@ export interface Restored {
   readonly revision: number;
   /** The size of the new store, as the quota counts it. */
   readonly sizeInUseBytes: number;
+  /** The keys whose leases did not exist, and which now have none. */
+  readonly detachedKeys: readonly Key[];
 }
 
 /** The restored member, and the state that it was restored from. */
@@ -118,7 +122,8 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoredBa
     const revision = source.revision + options.bumpRevision;
     if (!Number.isSafeInteger(revision)) throw new BackupError('--bump-revision exceeds the maximum revision');
     if (options.bumpRevision !== 0) bumpRevision(store, revision);
-    return { ...(await bootstrapMember(store, options, [], { memberIds, fleetId })), revision, source };
+    const detachedKeys = await detachOrphanKeys(store, options.checksum);
+    return { ...(await bootstrapMember(store, options, [], { memberIds, fleetId })), revision, detachedKeys, source };
   } finally {
     await store.close();
   }
@@ -133,7 +138,7 @@ export async function bootstrapMember(
   options: NewMemberOptions,
   origin: readonly bigint[] = [],
   predecessor: Predecessor = { memberIds: [] },
-): Promise<Omit<Restored, 'revision'>> {
+): Promise<Omit<Restored, 'revision' | 'detachedKeys'>> {
   const ids = new Map(
     options.members.map(({ name, peerUrls }) => [name, computeMemberId(peerUrls, options.clusterToken)]),
   );

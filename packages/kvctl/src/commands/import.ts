@@ -7,6 +7,7 @@ import { Exit, ExitError } from '../exit.ts';
 import { stringFlag } from '../flags.ts';
 import { chosenFormat } from '../session.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
+import { detachedKeysText } from './detached-keys.ts';
 import { storeSizeText } from './store-size.ts';
 
 const importFlags = {
@@ -84,6 +85,7 @@ async function importAll({ args, flags, line, terminal }: ImportInvocation): Pro
     terminal.out(described(member, `${flags.to.replace(/\/+$/, '')}/${fromText(member.name)}`));
   }
   terminal.err(storeSizeText(Math.max(...members.map(({ sizeInUseBytes }) => sizeInUseBytes))));
+  terminal.err(detachedKeysText(members[0]!.detachedKeys));
 }
 
 async function importOne({ flags, line, terminal }: ImportInvocation): Promise<void> {
@@ -104,7 +106,7 @@ async function importOne({ flags, line, terminal }: ImportInvocation): Promise<v
   });
   const { last, old } = imported;
   terminal.out(`${described(imported, flags.to)}The etcd log ends at term ${last.term}, index ${last.index}\n`);
-  terminal.err(storeSizeText(imported.sizeInUseBytes));
+  terminal.err(storeSizeText(imported.sizeInUseBytes) + detachedKeysText(imported.detachedKeys));
   // An explicit --name suggests that all members are being imported from this one directory.
   if (old.members.length > 1 && flags.name === '') terminal.err(warning(old.members.map(({ name }) => name).sort()));
 }

@@ -8,6 +8,7 @@ import { booleanFlag, numberFlag, stringFlag } from '../flags.ts';
 import type { Terminal } from '../io.ts';
 import { chosenFormat } from '../session.ts';
 import { toText } from '../text/bytes.ts';
+import { detachedKeysText } from './detached-keys.ts';
 import { oneFile } from './one-file.ts';
 import { storeSizeText } from './store-size.ts';
 
@@ -86,7 +87,7 @@ export async function restoreMember(
     throw new ExitError(Exit.badArgs, '--mark-compacted required if --revision-bump > 0');
   }
   const { restoreDataDir } = await import('@quorate/backup');
-  const { memberId, clusterId, revision, sizeInUseBytes, source } = await restoreDataDir({
+  const { memberId, clusterId, revision, sizeInUseBytes, detachedKeys, source } = await restoreDataDir({
     ...input,
     dataDir: toText(flags.dataDir),
     walDir: flags.walDir === '' ? undefined : toText(flags.walDir),
@@ -100,7 +101,7 @@ export async function restoreMember(
   terminal.out(
     `Restored member ${formatId(memberId)} of cluster ${formatId(clusterId)} to ${flags.dataDir}, at revision ${revision}\n`,
   );
-  terminal.err(storeSizeText(sizeInUseBytes));
+  terminal.err(storeSizeText(sizeInUseBytes) + detachedKeysText(detachedKeys));
   if (source.format !== 'store') return;
   terminal.err(
     `Warning: recovered revision ${source.revision} from a member's store, without its WAL. ` +
