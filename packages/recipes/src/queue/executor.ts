@@ -16,7 +16,7 @@ import { type Claim, storedJobOf } from './claim.ts';
 import { ClaimUpdates } from './claim-updates.ts';
 import { JobCanceledError, UnrecoverableError } from './errors.ts';
 import { warnOfFailure } from './failure-warnings.ts';
-import { didNotFit, finishJob, finishOps } from './finish-job.ts';
+import { finishJob, finishOps, mayRerunWithoutHistory } from './finish-job.ts';
 import { type Completion, keepsCompleted } from './history.ts';
 import type { ActiveJob, Job, WorkOptions } from './job.ts';
 import type { ClaimResult, FailureResult } from './job-store.ts';
@@ -208,7 +208,7 @@ export class Executor<Data> {
     };
     const { job, outcome } = await this.#attempt(session, claimed, requests);
     requests.isOver = true;
-    if (outcome.kind === 'failed' && requests.finishesWithHistory && didNotFit(outcome.error)) {
+    if (outcome.kind === 'failed' && requests.finishesWithHistory && mayRerunWithoutHistory(claimed, outcome.error)) {
       const rerun = await this.#withoutHistory(session, (await requests.updates?.settled()) ?? claimed, outcome.error);
       if (rerun !== undefined) return rerun;
     }

@@ -2,6 +2,7 @@
 import { KvError, type RequestOp } from '@quorate/client';
 import { errorText, isNoSpace, isTooLarge, warn } from '@quorate/client/internal';
 import type { Claim } from './claim.ts';
+import { UnrecoverableError } from './errors.ts';
 import { type Completion, historyOps, warnOfOmission } from './history.ts';
 import type { FinishResult } from './job-store.ts';
 import type { WorkerContext } from './worker-session.ts';
@@ -48,7 +49,7 @@ export async function finishJob<Data>(
         if (completion !== whole) warnOfOmission(keys, completion ? 'a result' : 'a completed job', error);
         return outcome;
       } catch (error) {
-        if (isSerializable && !didNotFit(error)) throw error;
+        if (isSerializable && !causesOf(error).some(didNotFit)) throw error;
         rejection = { error };
       }
     }
@@ -56,8 +57,21 @@ export async function finishJob<Data>(
   throw rejection!.error;
 }
 
-/** Returns true if an error, or one of its first causes, rejects a transaction for its size or a lack of space. */
-export function didNotFit(error: unknown, causesMax = 5): boolean {
-  if (isNoSpace(error) || isTooLarge(error) || (error instanceof KvError && error.code === 'tooManyOps')) return true;
-  return causesMax > 0 && error instanceof Error && didNotFit(error.cause, causesMax - 1);
+/**
+ * Returns true if a handler that failed to commit its job's history may run again without it. A full
+ * store never uses up an attempt, but after another rejection, the job must allow a retry.
+ */
+export function mayRerunWithoutHistory({ stored }: Claim<unknown>, error: unknown): boolean {
+  const allowsRetry = stored.attempts > 1 && !(error instanceof UnrecoverableError);
+  return causesOf(error).some(allowsRetry ? didNotFit : isNoSpace);
+}
+
+/** Returns true if an error rejects a transaction for its size or a lack of space. */
+function didNotFit(error: unknown): boolean {
+  return isNoSpace(error) || isTooLarge(error) || (error instanceof KvError && error.code === 'tooManyOps');
+}
+
+/** Returns an error and its first causes. */
+function causesOf(error: unknown, causesMax = 5): unknown[] {
+  return causesMax > 0 && error instanceof Error ? [error, ...causesOf(error.cause, causesMax - 1)] : [error];
 }

@@ -1,6 +1,13 @@
-import { op } from '@quorate/client';
+import { KvError, op } from '@quorate/client';
 import { describe, expect, expectTypeOf, test } from 'vitest';
-import { type ActiveJob, type CompletedJob, type HistoryListing, Queue, type QueueOptions } from '../queue.ts';
+import {
+  type ActiveJob,
+  type CompletedJob,
+  type HistoryListing,
+  Queue,
+  type QueueOptions,
+  UnrecoverableError,
+} from '../queue.ts';
 import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
@@ -155,8 +162,9 @@ describe('a completed job', () => {
     async (how) => {
       const warnings = captureWarnings();
       const { clock, db, queue, work } = setUp();
-      await queue.add('x'.repeat(30_000), { attempts: 1 });
+      await queue.add('x'.repeat(30_000), { attempts: 2 });
       const worker = work(async (job) => {
+        if (job.attempt > 1) throw new Error('an attempt was used');
         if (how === 'is paused') worker.pause();
         const success = [op.put('copy', `${job.data}`), ...job.finishOps()];
         await db.kv.txn({ compare: [job.isOwner()], success }).catch((cause) => {
@@ -174,6 +182,39 @@ describe('a completed job', () => {
       expect(warnings).toEqual([expect.stringContaining('without recording its job')]);
     },
   );
+
+  test.each([
+    [1, Error],
+    [3, UnrecoverableError],
+  ])(
+    "that does not fit into its handler's transaction is not retried with %d attempts and %o",
+    async (attempts, Failure) => {
+      const { clock, db, queue, work } = setUp();
+      await queue.add('x'.repeat(30_000), { attempts });
+      let runCount = 0;
+      work(async (job) => {
+        runCount++;
+        await db.kv.txn({ success: [op.put('copy', `${job.data}`), ...job.finishOps()] }).catch((cause) => {
+          throw new Failure('saving failed', { cause });
+        });
+      });
+      await clock.run(60_000);
+      expect([runCount, await queue.counts()]).toMatchObject([1, { dead: 1, completed: 0 }]);
+    },
+  );
+
+  test('with one attempt still runs without its record if the store is full, which may free space', async () => {
+    captureWarnings();
+    const { clock, db, queue, work, jobKeys } = setUp();
+    await queue.add('cleanup', { attempts: 1 });
+    work(async (job) => {
+      const success = job.finishOps();
+      if (success.some(({ requestPut }) => requestPut)) throw new Error('failed', { cause: new KvError('noSpace') });
+      await db.kv.txn({ success });
+    });
+    await clock.run(100);
+    expect(jobKeys()).toEqual([]);
+  });
 
   test.each([{}, { keepCompletedCount: 0 }, { keepCompletedMs: 0 }])('leaves no trace with %o', async (options) => {
     const { clock, queue, work, jobKeys } = setUp(options);
