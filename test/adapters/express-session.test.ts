@@ -69,6 +69,19 @@ test('unlike MemoryStore, a read-only request keeps the maxAge that a concurrent
   expect((await load()).cookie.originalMaxAge).toBe(86_400_000);
 });
 
+test('endSessionsOf spares the user who logged in next in the same browser', async () => {
+  const store = new SessionStore(new TimedCluster().client(), { userOf: ({ user }) => user });
+  const site = new Site([store], { secret, resave: false, saveUninitialized: false });
+  const send = (...actions: Action[]) => site.request({ waitMs: 0, visitor: 0, replica: 0, actions });
+  for (const user of ['ada', 'ben']) {
+    await send({ kind: 'regenerate' });
+    await send({ kind: 'write', user });
+  }
+  expect(await store.endSessionsOf('ada')).toBe(0);
+  expect(await send()).toMatchObject({ found: { user: 'ben' } });
+  expect(await store.endSessionsOf('ben')).toBe(1);
+});
+
 /** The stored expiry date may lag by 5% of the TTL, because `touch` skips writes for that long. */
 function expectSameSessions(actual: Record<string, SessionData>, expected: Record<string, SessionData>): void {
   const undated = (sessions: typeof actual) =>

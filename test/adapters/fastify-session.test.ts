@@ -51,6 +51,19 @@ test('SessionStore behaves like MemoryStore', fuzzing, async () => {
   });
 });
 
+test('endSessionsOf spares the user who logged in next in the same browser', async () => {
+  const store = new SessionStore(new TimedCluster().client(), { userOf: (session) => session.get('user') });
+  const request = await siteOf([store], { secret, cookie: { secure: false } });
+  const send = (...actions: Action[]) => request({ waitMs: 0, visitor: 0, replica: 0, actions });
+  for (const user of ['ada', 'ben']) {
+    await send({ kind: 'regenerate' });
+    await send({ kind: 'write', user });
+  }
+  expect(await store.endSessionsOf('ada')).toBe(0);
+  expect(await send()).toMatchObject({ body: expect.stringContaining('"user":"ben"') });
+  expect(await store.endSessionsOf('ben')).toBe(1);
+});
+
 /** By default, `MemoryStore` shares its objects with the requests and keeps expired sessions forever. */
 class SerializingMap extends Map {
   override set(id: string, session: object): this {

@@ -1,11 +1,11 @@
 import { promisify } from 'node:util';
 import { MiniCluster } from '@quorate/client/testing';
 import { describe, expect, test } from 'vitest';
-import { SessionStore } from './fastify-session.ts';
+import { SessionStore, type SessionStoreOptions } from './fastify-session.ts';
 
-function setUp() {
+function setUp(userOf: NonNullable<SessionStoreOptions['userOf']> = ({ user }) => user) {
   const cluster = new MiniCluster();
-  const store = new SessionStore(cluster.client(), { userOf: ({ user }) => user });
+  const store = new SessionStore(cluster.client(), { userOf });
   return {
     store,
     get: promisify(store.get.bind(store)),
@@ -60,4 +60,46 @@ describe('compareAndSet', () => {
       expect(await get(id)).toBeUndefined();
     }
   });
+});
+
+describe('endSessionsOf after a regeneration that keeps the id', () => {
+  test.each([
+    ['bob', 0],
+    [undefined, 0],
+    ['ada', 1],
+  ])("ends ada's session only if it is still hers, with the user %s", async (user, count) => {
+    const { store, get, set, compareAndSet } = setUp();
+    await set('id', sessionOf('a', { user: 'ada' }));
+    await compareAndSet('id', 'a', sessionOf('b', { user }));
+    expect(await store.endSessionsOf('ada')).toBe(count);
+    await expect(compareAndSet('id', 'a', sessionOf('a', { user: 'ada' }))).rejects.toMatchObject(missing);
+    expect(await get('id')).toEqual(count === 0 ? sessionOf('b', { user }) : undefined);
+    expect(await store.endSessionsOf('bob')).toBe(Number(user === 'bob'));
+  });
+
+  test('supports a userOf that calls a method of the session', async () => {
+    const { store, set, compareAndSet } = setUp((session) => session.get('user'));
+    const methods = {
+      get(name: string): unknown {
+        return Reflect.get(this, name);
+      },
+    };
+    await set('id', Object.setPrototypeOf(sessionOf('a', { user: 'ada' }), methods));
+    await compareAndSet('id', 'a', Object.setPrototypeOf(sessionOf('b', { user: 'bob' }), methods));
+    expect([await store.endSessionsOf('ada'), await store.endSessionsOf('bob')]).toEqual([0, 1]);
+  });
+
+  test('still ends the session if userOf cannot read its stored form', async () => {
+    const { store, set, compareAndSet } = setUp(({ user }) => user.getTime());
+    await set('id', sessionOf('a', { user: new Date(1) }));
+    await compareAndSet('id', 'a', sessionOf('b', { user: new Date(2) }));
+    expect(await store.endSessionsOf(1)).toBe(1);
+  });
+});
+
+test('endSessionsOf ends a session that changed its user without a regeneration, as in an impersonation', async () => {
+  const { store, set, compareAndSet } = setUp();
+  await set('id', sessionOf('a', { user: 'ada' }));
+  await compareAndSet('id', 'a', sessionOf('a', { user: 'bob' }));
+  expect(await store.endSessionsOf('ada')).toBe(1);
 });

@@ -4,7 +4,7 @@
  * | key | value |
  * |---|---|
  * | `session/ID` | the session as JSON with its deadline, or the tombstone `null` after a logout |
- * | `session-user/USER/ID` | empty, or `ended` after `endSessionsOf`; expires with the session |
+ * | `session-user/USER/ID` | empty, or `ended` after `endSessionsOf`; expires with the session, and is deleted when that is regenerated for another user |
  *
  * A request that started before a logout may store its session afterwards. Every write therefore
  * checks for the tombstone and for `ended`. Earlier releases read the tombstone as no session.
@@ -191,9 +191,16 @@ export class SessionRecords {
         expiryMsOf(fields) === expiryMs
           ? keepingExpiry(stored, text, guards)
           : { compare: guards, success: [op.delete(key)] };
+      // A regenerated session is a new one under the old id, so it leaves the index of its former user.
+      const formerKey =
+        generationOf(session, id) === generation ? undefined : this.#storedUserKeyOf(id, fields, session);
+      const deletes = formerKey === undefined || formerKey === userKey ? [] : [op.delete(formerKey)];
       const isWritten =
         ttl > 0
-          ? await this.#txn(key, leaseTtl, true, (lease) => ({ compare: guards, success: puts(lease) }))
+          ? await this.#txn(key, leaseTtl, true, (lease) => ({
+              compare: guards,
+              success: [...puts(lease), ...deletes],
+            }))
           : (await this.#db.kv.txn(pastDue(), this.#call)).succeeded;
       if (isWritten) return true;
     }
@@ -356,6 +363,19 @@ export class SessionRecords {
   #userKeyOf(id: string, session: WithCookie): string | undefined {
     const user = this.#userOf?.(session) ?? '';
     return user === '' ? undefined : userKeyPrefix(user) + id;
+  }
+
+  /**
+   * Returns the index key for the stored fields of `session`. Returns undefined if `userOf` needs
+   * something that JSON has lost.
+   */
+  #storedUserKeyOf(id: string, fields: WithCookie, session: WithCookie): string | undefined {
+    try {
+      // `userOf` may call the session's methods, such as `get`.
+      return this.#userKeyOf(id, Object.setPrototypeOf({ ...fields }, Object.getPrototypeOf(session)));
+    } catch {
+      return undefined;
+    }
   }
 
   #writeOf(session: WithCookie): Write {
