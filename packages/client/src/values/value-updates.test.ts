@@ -1,7 +1,9 @@
 import { SeededRandom, sleep } from '@quorate/base';
+import { Status } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Client } from '../client.ts';
+import { RpcError } from '../common/errors.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { atomically } from './atomically.ts';
 import { jsonCodec } from './value-codec.ts';
@@ -368,6 +370,26 @@ describe('Values.update', () => {
       client.text.update<string>('log', (log = '') => log + part).catch(() => 'rejected'),
     );
     expect([await Promise.all(results), cluster.state]).toEqual([['a', 'ab', 'rejected', 'abc'], { log: 'abc' }]);
+  });
+
+  test.each([
+    ['grpc: received message larger than max (9000 vs. 5000)', ['ab', 'rejected', 'abc']],
+    ['grpc: received message after decompression larger than max (5000)', ['ab', 'rejected', 'abc']],
+    // After these, the write may have taken effect.
+    ['Received message larger than max (9000 vs 5000)', Array(3).fill('rejected')],
+    ['Bandwidth exhausted or memory limit exceeded', Array(3).fill('rejected')],
+  ])('retries the updates of a batch alone only if the server did not read it: %s', async (details, expected) => {
+    const { cluster, client } = setUp();
+    const { serveUnary } = cluster.network;
+    cluster.network.serveUnary = (endpoint, path, request) => {
+      if (request.length > 5_000)
+        throw new RpcError({ status: Status.RESOURCE_EXHAUSTED, details, endpoint, sent: true });
+      return serveUnary(endpoint, path, request);
+    };
+    const results = ['a', 'b', 'x'.repeat(9_000), 'c'].map((part) =>
+      client.text.update<string>('log', (log = '') => log + part).catch(() => 'rejected'),
+    );
+    expect((await Promise.all(results)).slice(1)).toEqual(expected);
   });
 
   test('rejects invalid arguments', async () => {

@@ -333,9 +333,13 @@ function queueScopeOf<Base>(space: Space, codec: ValueCodec<Base>): QueueScope<B
   return { queues, prefix: keyFromBytes(Buffer.from(prefix, 'hex')) };
 }
 
-/** Excludes the gRPC status of a request that was sent, because a stream reset can have it too. */
+/**
+ * A stream reset and an oversized response have the same gRPC status as an oversized request, so
+ * only the text of the server's gRPC layer shows that a request that was sent had no effect.
+ */
 function isUnwrittenForSize(error: unknown): boolean {
-  return isTooLarge(error) && !(error instanceof RpcError && error.sent);
+  if (!isTooLarge(error)) return false;
+  return !(error instanceof RpcError && error.sent) || error.details.startsWith('grpc: received message ');
 }
 
 /** Adds the next queued updates that have the batch's TTL. Returns true if there were any. */
