@@ -10,8 +10,10 @@ import {
   retryDelayMs,
   shutdownLimitNames,
   warn,
+  warnOnce,
   within,
 } from '@quorate/client/internal';
+import { AwaitProbe } from '../shared/await-probe.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Executor } from './executor.ts';
 import { keepsCompleted } from './history.ts';
@@ -34,6 +36,7 @@ export class Worker<Data> {
   readonly #context: WorkerContext<Data>;
   readonly #executor: Executor<Data>;
   readonly #ttl: number;
+  readonly #probe = new AwaitProbe();
   /** Stops new claims. */
   readonly #closing = new AbortController();
   /** Cancels all remaining writes. */
@@ -56,7 +59,8 @@ export class Worker<Data> {
     const what = `a worker of queue ${keys.name} is impaired`;
     const problems: WorkerContext<Data>['problems'] = new ProblemReports(what, options.onProblem);
     this.#context = { ...queue, store, problems, ended: { dead: new Wakeup(), completed: new Wakeup() } };
-    this.#executor = new Executor(this.#context, handler, options, this.#closing.signal);
+    const probed = (job: ActiveJob<Data>): unknown => this.#probe.run(() => handler(job));
+    this.#executor = new Executor(this.#context, probed, options, this.#closing.signal);
     this.#ttl = options.ttl ?? 10;
     this.#finished = this.#run();
   }
@@ -94,12 +98,28 @@ export class Worker<Data> {
    * Stops claiming jobs, and resolves when all handlers have returned. One that has timed out gets
    * ten more seconds, unless `waitForTimedOutHandlers` is set. On timeout or abort, it aborts their
    * signals, requeues their jobs without using up an attempt, and rejects. That cleanup takes at
-   * most one more second. A handler that awaits this call deadlocks: write `void worker.close()`.
+   * most one more second. If one of the worker's handlers awaits this call, it warns and resolves
+   * without waiting for any handler, so write `void worker.close()` there.
    */
   close(limits?: Limits): Promise<void>;
   async close(given: Limits = {}, ...extra: unknown[]): Promise<void> {
     checkArgumentCount('close(options)', extra);
     const limits = parseOptions('close', given, shutdownLimitNames);
+    const { db, keys } = this.#context;
+    const closed = this.#close(limits);
+    if (!(await this.#probe.isAwaitingCaller(db.clock, closed))) return closed;
+    warnOnce(
+      `queue ${keys.name}: a handler awaits close() of its own worker, so that call does not wait for running jobs; ` +
+        'write void worker.close() there',
+    );
+  }
+
+  /** Calls {@link close}, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #close(limits: Limits): Promise<void> {
     const { db } = this.#context;
     this.#closing.abort();
     try {
@@ -111,11 +131,6 @@ export class Worker<Data> {
       timer.cancel();
       throw error;
     }
-  }
-
-  /** Calls {@link close}, for `await using`. */
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
   }
 
   async #run(): Promise<void> {

@@ -4,7 +4,7 @@ import { ClosedError, EventType, type Limits, op, type WatchEvent } from '@quora
 import { retryDelayMs } from '@quorate/client/internal';
 import type { ActiveJob, WorkOptions } from '../queue/job.ts';
 import type { Worker } from '../queue/worker.ts';
-import { AwaitProbe } from './await-probe.ts';
+import { AwaitProbe } from '../shared/await-probe.ts';
 import type { DueTime, ScheduleContext } from './context.ts';
 import { processPrefix } from './processes.ts';
 import { Registration } from './registration.ts';
@@ -26,7 +26,7 @@ export class Participant implements GroupMember {
   /** How long a worker stays after its last activity. */
   readonly #idleMs: number;
   readonly #wakeup = new Wakeup();
-  readonly #probe: AwaitProbe;
+  readonly #probe = new AwaitProbe();
   readonly #handoff: RetryHandoff;
   #worker: Worker<DueTime> | undefined;
   /** True while this process and, as of the latest read, another one declare the schedule. */
@@ -49,7 +49,6 @@ export class Participant implements GroupMember {
     this.#idleMs = Math.min(Math.max(ttl, 1), defaultTtl) * 1_000;
     this.#handoff = new RetryHandoff(context);
     this.registration = new Registration(context, ttl, this);
-    this.#probe = new AwaitProbe(`schedule_${this.registration.id}`);
   }
 
   onChange(event: WatchEvent): void {
@@ -101,9 +100,9 @@ export class Participant implements GroupMember {
     await this.#worker?.close(limits);
   }
 
-  /** Resolves with true if a run of this participant awaits the caller, which then must not wait for it. */
-  async isAwaitedByRun(): Promise<boolean> {
-    return this.#runningCount > 0 && (await this.#probe.isAwaitingCaller(this.#context.db.clock));
+  /** Resolves with true if a run of this participant awaits the caller, which then must not wait for `closed`. */
+  async isAwaitedByRun(closed: Promise<void>): Promise<boolean> {
+    return await this.#probe.isAwaitingCaller(this.#context.db.clock, closed);
   }
 
   async #reconcile(signal: AbortSignal): Promise<void> {
