@@ -6,7 +6,7 @@ import { MessageType } from 'socket.io-adapter';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { publish } from './pubsub.ts';
 import { encodeMessage } from './socket.io/codec.ts';
-import { createAdapter } from './socket.io.ts';
+import { type AdapterOptions, createAdapter } from './socket.io.ts';
 
 const everyone = { rooms: new Set<string>(), except: new Set<string>(), flags: {} };
 const mebibyte = 1024 * 1024;
@@ -24,7 +24,13 @@ function clusterWithLimit(limitOf = (): number => 1.5 * mebibyte): MiniCluster {
 }
 
 /** Starts an adapter on a namespace with one socket, which records the data of its packets. */
-function startReplica(cluster: MiniCluster, id: string, db = cluster.client(), name = '/') {
+function startReplica(
+  cluster: MiniCluster,
+  id: string,
+  db = cluster.client(),
+  name = '/',
+  options: AdapterOptions = {},
+) {
   const received: unknown[] = [];
   const problems: unknown[] = [];
   const onGap = vi.fn();
@@ -45,6 +51,7 @@ function startReplica(cluster: MiniCluster, id: string, db = cluster.client(), n
     heartbeatTimeout: 600_000,
     onGap,
     onProblem: (problem) => problem !== undefined && problems.push(problem),
+    ...options,
   });
   const adapter = new Adapter({
     name,
@@ -66,6 +73,30 @@ async function startPair(cluster: MiniCluster) {
   await cluster.clock.run(1_000);
   return pair;
 }
+
+test.each([true, false, undefined])('fetchSockets with omitCredentials: %s', async (omitCredentials) => {
+  const cluster = new MiniCluster();
+  const [a, b] = ['a', 'b'].map((id) => startReplica(cluster, id, cluster.client(), '/', { omitCredentials }));
+  const harmless = { time: 'noon', issued: 1, address: '::1', xdomain: false, secure: true };
+  const handshake = {
+    ...harmless,
+    url: '/socket.io/?token=secret',
+    query: { token: 'secret' },
+    headers: { cookie: 'secret', authorization: 'secret', 'x-api-key': 'secret' },
+    auth: { token: 'secret' },
+    session: { id: 'secret' },
+  };
+  for (const { socket } of [a!, b!]) Object.assign(socket, { handshake: structuredClone(handshake), data: 'ada' });
+  await cluster.clock.run(1_000);
+  const fetching = a!.adapter.fetchSockets(everyone);
+  await cluster.clock.run(1_000);
+  const published = omitCredentials ? { ...harmless, url: '/socket.io/', query: {}, headers: {}, auth: {} } : handshake;
+  const sockets = Object.fromEntries((await fetching).map(({ id, handshake, data }) => [id, [handshake, data]]));
+  expect(sockets).toEqual({ a: [handshake, 'ada'], b: [published, 'ada'] });
+  expect(b!.socket.handshake).toEqual(handshake);
+  const history = Array.from({ length: cluster.revision }, (_, i) => cluster.stateAt(i + 1)).flat();
+  expect(history.some(({ value }) => value.includes('secret'))).toBe(!omitCredentials);
+});
 
 test('replicas find each other under a version of Socket.IO that does not call init', async () => {
   const pair = await startPair(new MiniCluster());

@@ -24,6 +24,7 @@ import { ProblemReports } from './queue/problem-reports.ts';
 import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
 import { decodeMessage, encodeMessage } from './socket.io/codec.ts';
+import { withoutCredentials } from './socket.io/credentials.ts';
 import { Discovery } from './socket.io/discovery.ts';
 import { type Fragment, fragmentBytesMax, MessageSplitter, Reassembler, tooLargeError } from './socket.io/fragments.ts';
 import { Recipients } from './socket.io/recipients.ts';
@@ -46,6 +47,12 @@ export interface AdapterOptions {
   readonly heartbeatInterval?: number | undefined;
   /** Milliseconds without a message after which a replica counts as down. Default: 10,000. */
   readonly heartbeatTimeout?: number | undefined;
+  /**
+   * Keeps the credentials of this replica's clients out of the store. In `fetchSockets` of other
+   * replicas, their handshakes then have empty `headers`, `query` and `auth`, a `url` without its
+   * query, and no fields that a middleware added. `socket.data` is still sent. Default: false.
+   */
+  readonly omitCredentials?: boolean | undefined;
   /** Called when this replica may have missed broadcasts. Default: a process warning. */
   readonly onGap?: (() => void) | undefined;
   /** Receives errors of publishing and subscribing, and undefined after recovery. Default: a process warning. */
@@ -88,6 +95,7 @@ const optionNames: OptionTable<AdapterOptions> = {
   name: true,
   heartbeatInterval: 'number',
   heartbeatTimeout: 'number',
+  omitCredentials: 'flag',
   onGap: 'callback',
   onProblem: 'callback',
 };
@@ -122,7 +130,7 @@ const optionNames: OptionTable<AdapterOptions> = {
  *
  * @example
  * ```ts
- * const io = new Server(httpServer, { adapter: createAdapter(db) });
+ * const io = new Server(httpServer, { adapter: createAdapter(db, { omitCredentials: true }) });
  * ```
  */
 export function createAdapter(db: ValueSpace, options: AdapterOptions = {}): typeof Adapter {
@@ -141,6 +149,7 @@ export function createAdapter(db: ValueSpace, options: AdapterOptions = {}): typ
 class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   readonly #db: ValueSpace;
   readonly #channel: string;
+  readonly #omitsCredentials: boolean;
   readonly #onGap: () => void;
   readonly #problems: ProblemReports<'publish' | 'subscribe'>;
   readonly #discovery: Discovery;
@@ -164,11 +173,12 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   #closedUids: string[] = [];
 
   constructor(nsp: SocketNamespace, db: ValueSpace, channel: string, options: AdapterOptions) {
-    const { name: _, onGap, onProblem, ...heartbeats } = options;
+    const { name: _, omitCredentials = false, onGap, onProblem, ...heartbeats } = options;
     super(nsp, heartbeats as Record<string, number>);
     const what = `the Socket.IO adapter of ${JSON.stringify(nsp.name)}`;
     this.#db = db;
     this.#channel = channel;
+    this.#omitsCredentials = omitCredentials;
     this.#onGap = onGap ?? (() => warn(`${what} may have missed messages from other replicas`));
     this.#problems = new ProblemReports(what, onProblem);
     this.#discovery = new Discovery(db, channel);
@@ -274,12 +284,18 @@ class PubSubAdapter extends library.ClusterAdapterWithHeartbeat {
   /** The other replicas ignore the response, because they do not know its request ID. */
   protected override async doPublishResponse(requester: string, response: ClusterResponse): Promise<void> {
     try {
-      await this.#send(response, requester);
+      await this.#send(this.#redacted(response), requester);
     } catch (error) {
       if (response.type !== MessageType.FETCH_SOCKETS_RESPONSE) return;
       const failure = { requestId: response.data.requestId, reason: errorText(error) };
       this.#sendHeartbeat({ to: requester, failure });
     }
+  }
+
+  /** No other message of the adapter contains handshakes. */
+  #redacted(response: ClusterResponse): ClusterResponse {
+    if (!this.#omitsCredentials || response.type !== MessageType.FETCH_SOCKETS_RESPONSE) return response;
+    return { ...response, data: { ...response.data, sockets: response.data.sockets.map(withoutCredentials) } };
   }
 
   #trackDelayed(request: Promise<unknown>): void {

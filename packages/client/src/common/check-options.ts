@@ -68,6 +68,7 @@ export const laterOptionNames: ReadonlySet<string> = new Set([
   'keepDeadMs',
   'localReads',
   'memoryBudgetBytes',
+  'omitCredentials',
   'onCompleted',
   'readOnly',
   'thread',
