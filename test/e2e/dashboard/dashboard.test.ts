@@ -136,6 +136,27 @@ test('rejects an edit after a concurrent change and lists every version in the h
   await dashboard.close();
 });
 
+test('warns before an edit turns a JSON value into other text', needsChromium, async () => {
+  const body = JSON.stringify({ key: btoa('shop/config/color'), value: btoa('{"state":30}') });
+  await fetch(`http://${cluster.endpoints[1]}/v3/kv/put`, { method: 'POST', body });
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[1]}`);
+  const { page } = dashboard;
+  const warning = page.getByText('The stored value is JSON, but this text is not');
+  const edit = (text: string) => page.getByRole('textbox', { name: 'Value' }).fill(text);
+  await dashboard.go('keys?prefix=shop/config/&key=shop/config/color');
+  await page.getByRole('button', { name: 'Edit' }).click();
+  await edit('{state:31}');
+  await warning.waitFor();
+  await edit('{"state":31}');
+  await warning.waitFor({ state: 'detached' });
+  await edit('violet');
+  await page.getByRole('button', { name: 'Save anyway' }).click();
+  await page.getByRole('button', { name: 'Edit' }).click();
+  await edit('{state:32}');
+  expect(await warning.count()).toBe(0);
+  await dashboard.close();
+});
+
 test('shows keys as of a past time, combined with a typed prefix', needsChromium, async () => {
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
   const { page } = dashboard;

@@ -1,16 +1,21 @@
 /**
- * Indents JSON without reserializing it, so that large numbers, duplicate keys and string escapes
+ * Validates JSON, and indents it without reserializing it, so that large numbers, duplicate keys and string escapes
  * appear exactly as stored.
  */
 
-/** Returns undefined unless `text` is a JSON object or array. */
-export function indented(text: string): string | undefined {
-  if (!/^\s*[[{]/.test(text)) return undefined;
+/** Returns the parser's message, or undefined if `text` is valid JSON. */
+export function jsonErrorOf(text: string): string | undefined {
   try {
     JSON.parse(text);
-  } catch {
     return undefined;
+  } catch (error) {
+    return (error as SyntaxError).message;
   }
+}
+
+/** Returns undefined unless `text` is a JSON object or array. */
+export function indented(text: string): string | undefined {
+  if (!/^\s*[[{]/.test(text) || jsonErrorOf(text) !== undefined) return undefined;
   const lines: string[] = [];
   let line = '';
   let depth = 0;

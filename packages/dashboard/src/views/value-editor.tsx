@@ -3,12 +3,13 @@
  * text area would alter are edited as hex.
  */
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
 import { announce } from '../components/notices.tsx';
 import { type Version, writeKey } from '../keys/version.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { count } from '../text/format.ts';
 import { fromHex, toHex } from '../text/hex.ts';
+import { jsonErrorOf } from '../text/json.ts';
 
 interface EditorProps {
   readonly version: Version;
@@ -22,6 +23,8 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
   const isText = isEditable(toText(value));
   const [text, setText] = useState(() => (isText ? toText(value)! : toHex(value)));
   const [error, setError] = useState<string>();
+  const wasJson = useMemo(() => isText && jsonErrorOf(toText(value)!) === undefined, [isText, value]);
+  const jsonError = wasJson ? jsonErrorOf(text) : undefined;
   const save = async (event: Event): Promise<void> => {
     event.preventDefault();
     const bytes: ByteString | undefined = isText ? fromText(text) : fromHex(text);
@@ -50,6 +53,14 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
       <p class="muted">
         The value is saved only if the key is still at revision {count(revision)}. The key keeps its lease.
       </p>
+      <div role="status">
+        {jsonError !== undefined && (
+          <p class="finding warning">
+            The stored value is JSON, but this text is not: {jsonError}. If you save it, reading this key or listing its
+            prefix as JSON will fail.
+          </p>
+        )}
+      </div>
       <div role="alert">
         {error !== undefined && (
           <p class="failure">
@@ -65,7 +76,7 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
           Cancel
         </button>
         <button type="submit" class="main">
-          Save
+          {jsonError === undefined ? 'Save' : 'Save anyway'}
         </button>
       </div>
     </form>
