@@ -58,6 +58,8 @@ export interface MemberConfig {
   readonly discovery: DiscoverySettings | undefined;
   /** Whether an embedded member is opened with a cluster or without one. Undefined in kvd. */
   readonly embedded?: 'standalone' | 'clustered' | undefined;
+  /** Whether clients of an earlier process may continue on this standalone member. In a cluster, they always may. */
+  readonly inheritsClients?: boolean | undefined;
   /** `--auto-promote`: whether this learner is promoted to voter as soon as it has caught up. */
   readonly autoPromote: boolean;
   /** `--initial-cluster-token`: used to derive the member and cluster IDs. */

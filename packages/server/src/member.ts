@@ -201,6 +201,7 @@ export class Member implements MemberServices {
     this.leadership = leadership;
     this.reads = reads;
     consensus.onTick(() => historyReaders.tick());
+    if (config.embedded !== 'standalone' || config.inheritsClients === true) historyReaders.awaitReaders(leadership);
     if (memory !== undefined) consensus.onTick(() => memory.tick());
 
     // Admission of requests and peers.

@@ -52,7 +52,8 @@ export class EmbeddedHost implements MemberHost {
   /** On failure, it releases all that it acquired. */
   static async open(options: OpenOptions, context: ReplicaContext): Promise<EmbeddedHost> {
     const { storage, logs, stop, onRejected, onFatal, fleet, findPeers } = context;
-    const config = memberConfigOf(options);
+    const hasClientPorts = (options.listenClientUrls ?? []).length > 0;
+    const config = { ...memberConfigOf(options), inheritsClients: context.isTakeover === true || hasClientPorts };
     const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
     const host = await storage.createRuntime(options, {
       logs,

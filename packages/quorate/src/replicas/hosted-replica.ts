@@ -6,7 +6,7 @@ import { type ApplicationPort, type HostContext, ThreadHost } from './thread/thr
 
 /** The main function of a member's thread. `platform` opens the directory that the application has locked. */
 export function hostReplica(platform: Platform, startup: ThreadStartup, port: ApplicationPort): ThreadHost {
-  const { options, settings, hasLogger, isLeaving } = startup;
+  const { options, settings, hasLogger, isLeaving, isTakeover = false } = startup;
   let opened: ExclusiveStorage | undefined;
   const start = async ({ applicationStallMs, ...context }: HostContext): Promise<Replica> => {
     const startReplica = await starterInThisThread(options, settings, platform);
@@ -22,6 +22,7 @@ export function hostReplica(platform: Platform, startup: ThreadStartup, port: Ap
       platform,
       storage,
       isLeaving,
+      isTakeover,
       onRejected: context.onFatal,
     });
   };

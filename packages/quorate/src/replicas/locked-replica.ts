@@ -21,7 +21,8 @@ export async function replicaStarter(options: OpenOptions, platform: Platform): 
   const memoryLimitBytes = platform.memoryLimitBytes?.(options);
   const given = { options: cloneableOptions(options), settings, hasLogger: options.logger !== undefined };
   return (context) => {
-    const startup = { ...given, memoryLimitBytes, isLeaving: context.isLeaving === true };
+    const { isLeaving = false, isTakeover = false } = context;
+    const startup = { ...given, memoryLimitBytes, isLeaving, isTakeover };
     return ThreadReplica.start({
       ...context,
       clock: platform.clock,

@@ -73,6 +73,8 @@ export interface ReplicaContext {
   readonly meter?: Meter;
   /** Whether a process of this host has already called `leave()`. */
   readonly isLeaving?: boolean;
+  /** Whether this process has used an earlier owner of its shared directory. */
+  readonly isTakeover?: boolean;
   /** Called with what the startup is waiting for, or undefined. An error is what a timeout must report. */
   readonly onWait: (obstacle: string | Error | undefined) => void;
 }
@@ -92,6 +94,7 @@ export interface ThreadStartup {
   readonly settings: Settings | undefined;
   readonly hasLogger: boolean;
   readonly isLeaving: boolean;
+  readonly isTakeover?: boolean;
   /** Undefined if the member has no memory limit. */
   readonly memoryLimitBytes: number | undefined;
 }

@@ -28,7 +28,7 @@ export interface SharedDirectory {
 /** The lock of a shared directory, and what holding it permits. */
 export interface DirectoryLock {
   /** Starts the replica and serves it on the socket, unless `stop` aborts that. A leaving one takes no seat. */
-  start(stop: AbortSignal, isLeaving: boolean): Promise<Replica>;
+  start(stop: AbortSignal, isLeaving: boolean, isTakeover: boolean): Promise<Replica>;
   release(): Promise<void>;
 }
 
@@ -210,7 +210,7 @@ export class SharedReplica implements Replica {
 
   async #own(lock: DirectoryLock): Promise<void> {
     this.#lock = lock;
-    this.#owned = await lock.start(this.#closed.signal, this.#isLeaving);
+    this.#owned = await lock.start(this.#closed.signal, this.#isLeaving, this.#isOpen);
     this.#serveFrom(this.#owned.channel, 'became the owner of the data directory');
   }
 

@@ -25,7 +25,7 @@ export async function startShared(
   const directory = await platform.shareStorage(
     options,
     logs,
-    (storage) => (stop, isLeaving) => start({ ...context, storage, stop, isLeaving }),
+    (storage) => (stop, isLeaving, isTakeover) => start({ ...context, storage, stop, isLeaving, isTakeover }),
   );
   const reporting = { logger, notices, broken, onFatal };
   const comparison = { settings, comparedSettings, requiredSettings, secretSettings };

@@ -18,6 +18,24 @@ test('holds an old revision during a paginated read and for 10 to 20 s afterward
   expect(readers.oldest()).toBe(undefined);
 });
 
+test('holds all history at startup and after a leader change, for as long as a read would', () => {
+  const clock = new ManualClock();
+  const readers = new HistoryReaders(clock, () => undefined);
+  let changed = (_leader: bigint): void => {};
+  readers.awaitReaders({
+    onChange(listener) {
+      changed = listener;
+    },
+  });
+  for (const leader of [1n, 2n]) {
+    clock.advance(9_999);
+    expect([readers.oldest(), readers.report]).toEqual([1, 1]);
+    clock.advance(20_000);
+    expect(readers.oldest()).toBe(undefined);
+    changed(leader);
+  }
+});
+
 test('holds the history that a lagging watch still needs', () => {
   const readers = new HistoryReaders(new ManualClock(), () => 40);
   readers.read(50);

@@ -4,11 +4,13 @@
  * so followers report their readers in heartbeat responses.
  */
 import type { Clock, MemberId } from '@quorate/base';
+import type { Leadership } from '../consensus/leadership.ts';
 
 /** A read holds its revision for one to two such windows. Clients rely on it when they renew the hold of a scan. */
 const pageMs = 10_000;
 /** How long a member's report stays valid after the member stops responding. */
 const reportMs = 10_000;
+const firstRevision = 1;
 
 export class HistoryReaders {
   readonly #clock: Clock;
@@ -31,6 +33,15 @@ export class HistoryReaders {
   read(revision: number): void {
     this.#passTime();
     this.#now = Math.min(this.#now, revision);
+  }
+
+  /**
+   * Holds all history for as long as a read would, now and after each leader change. The readers of
+   * an earlier process or leader are unknown until they renew their holds.
+   */
+  awaitReaders(leadership: Pick<Leadership, 'onChange'>): void {
+    this.read(firstRevision);
+    leadership.onChange(() => this.read(firstRevision));
   }
 
   /** Refreshes the report of this member and expires those of others. */
