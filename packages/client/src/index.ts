@@ -67,7 +67,14 @@ export type { Isolation } from './values/attempt.ts';
 export { LiveMap, type LiveMapOptions, type MapChange } from './values/live-map.ts';
 export type { StandardSchema } from './values/standard-schema.ts';
 export { InvalidValueError, type ValueCodec } from './values/value-codec.ts';
-export type { CountOptions, DeletePrefixOptions, PagesOptions, ScanOptions } from './values/value-ranges.ts';
+export type {
+  CountOptions,
+  DeletePrefixOptions,
+  PagesOptions,
+  PagesOptionsInit,
+  ScanOptions,
+  ScanOptionsInit,
+} from './values/value-ranges.ts';
 export { type ClosableSpace, ValueSpace } from './values/value-space.ts';
 export type { Change, UpdateOptions } from './values/value-updates.ts';
 export { type ValueChange, ValueWatcher, type ValueWatchOptions } from './values/value-watcher.ts';

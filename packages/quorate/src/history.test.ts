@@ -2,9 +2,11 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setImmediate } from 'node:timers/promises';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { type OpenOptions, op, open, type Quorate, TestClock, type Tuning } from './index.ts';
+import { openOn } from './open.ts';
+import { sourcePlatform } from './testing/source-thread.ts';
 
 const noSpace = 'etcdserver: mvcc: database space exceeded';
 const compacted = 'etcdserver: mvcc: required revision has been compacted';
@@ -132,6 +134,44 @@ describe('history size limit', () => {
     expect(kept).toBeLessThan(150);
   });
 
+  /** Opens a shared directory whose first owner has no history limit. */
+  async function sharedDirectory(thread: boolean) {
+    const directory = mkdtempSync(join(tmpdir(), 'quorate-history-'));
+    directories.push(directory);
+    const platform = thread ? await sourcePlatform(directory) : undefined;
+    const start = async (own: Tuning): Promise<Quorate> => {
+      const options = { dataDir: join(directory, 'data'), shared: true, thread, tuning: own, logger };
+      const db = await (platform === undefined ? open(options) : openOn(platform, options));
+      opened.push(db);
+      return db;
+    };
+    const owner = await start({ autoCompaction: { mode: 'periodic', periodMs: 3_600_000 } });
+    await owner.text.putAll(['k/1', 'k/2'].map((key) => [key, '']));
+    return { owner, start };
+  }
+
+  test.each([false, true])('a scan survives a takeover, with thread: %s', async (thread) => {
+    const { owner, start } = await sharedDirectory(thread);
+    const db = await start(tuning);
+    const scan = db.text.keys('k/', { pageKeys: 1 });
+    await scan.next();
+    await update(owner, 2);
+    await owner.close();
+    // Writes wait for the takeover. Several ticks pass, on each of which the new owner could compact.
+    for (let tick = 0; tick < 5; tick++) await setTimeout(100, await db.text.put('tick', ''));
+    expect([db.isOwner, (await scan.next()).value]).toEqual([true, 'k/2']);
+  });
+
+  test('a process that opens a directory by itself compacts without waiting for readers', async () => {
+    const { owner, start } = await sharedDirectory(false);
+    await update(owner, 2);
+    await owner.close();
+    const db = await start(tuning);
+    // A read of an old revision would delay the compaction, but a hash does not.
+    const isCompacted = async (): Promise<boolean> => (await db.maintenance.hashKv()).compactRevision > 1;
+    await expect.poll(isCompacted, { timeout: 8_000 }).toBe(true);
+  });
+
   test('retains history for a lagging watch, which receives every event', async () => {
     const db = await inMemory(tuning);
     const watch = db.watch('counter/0');
@@ -147,7 +187,11 @@ describe('history size limit', () => {
 
   test.for([
     { outcome: 'finishes', megabytes: 1.2, expected: 10 },
-    { outcome: 'fails beyond five times the limit', megabytes: 5.2, expected: compacted },
+    {
+      outcome: 'fails beyond five times the limit',
+      megabytes: 5.2,
+      expected: `${compacted} during the listing; to continue at the current revision, repeat the call with after: 'counter/3'`,
+    },
   ])('a scan that spends a minute and many writes on each page $outcome', async ({ megabytes, expected }) => {
     const clock = new TestClock();
     const db = await opening({ inMemory: true, tuning, logger, clock });

@@ -114,6 +114,8 @@ export interface RpcCallOptions {
   readonly metadata?: Readonly<Record<string, string>> | undefined;
   /** With `sleepsWhenIdle`, lets the process exit while the call is in flight. */
   readonly isBackground?: boolean | undefined;
+  /** Lowers the connection's limit on the size of a response for this call. */
+  readonly receiveBytesMax?: number | undefined;
 }
 
 /** An in-flight call. */

@@ -33,6 +33,7 @@ export class Call implements WaitLimits, Departure, AttemptListener {
   mode: RetryMode = 'safe';
   isRead = false;
   isValuesOnly = false;
+  isBoundedPage = false;
   discardsBytes = false;
   /** The endpoint that the caller chose, if any. */
   only: Dialer | undefined = undefined;

@@ -27,6 +27,7 @@ import type { Attempt, Channel } from '../transport/channel.ts';
 import { defaultTransport } from '../transport/transport.ts';
 import { grpcBytesMax } from '../transport/transport-options.ts';
 import { adoptStream, isConnectionLost } from './bidi.ts';
+import { isBoundedPage, onlyPageMark, withBoundedPageHeader } from './bounded-page.ts';
 import { Call, type Exchange, firstResponseExchange, type Resume, streamExchange, unaryExchange } from './call.ts';
 import { type CallOptions, parseCallOptions } from './call-options.ts';
 import { isRead, isRejectedByLearner, isRetryable, isUnavailable, lacksQuorum, reachMaxMs } from './call-retry.ts';
@@ -233,7 +234,7 @@ export class Calls implements Caller {
     const message = method.request.create(request);
     const isReadOnly = isRead(method, message);
     if (!isReadOnly && isUnconditionalWrite(method, message)) rejectCondition('a call', options);
-    const call = this.#begin(method, withoutMark(options), this.#timeoutMs);
+    const call = this.#begin(method, options === onlyPageMark ? noOptions : withoutMark(options), this.#timeoutMs);
     call.bytes = method.request.encode(message);
     if (call.bytes.length > this.#requestBytesMax) throw tooLarge(call.bytes.length, this.#requestBytesMax);
     call.mode = this.#isInternal ? 'never' : (call.options.retry ?? 'safe');
@@ -241,6 +242,7 @@ export class Calls implements Caller {
     const mark = markOf(options);
     call.isValuesOnly = mark !== undefined;
     call.discardsBytes = mark === 'decoded';
+    call.isBoundedPage = isBoundedPage(options);
     return call;
   }
 
@@ -486,8 +488,11 @@ export class Calls implements Caller {
     return explanation === undefined ? failure : deadlineError({ endpoint, sent, cause, explanation });
   }
 
-  #attempt({ options, deadlineMs, isValuesOnly, flight }: Call, credentials: Credentials): Attempt {
-    const metadata = isValuesOnly ? withValuesOnlyHeader(credentials) : credentials;
+  #attempt(call: Call, credentials: Credentials): Attempt {
+    const { options, deadlineMs, flight } = call;
+    let metadata: Attempt['metadata'] = credentials;
+    if (call.isValuesOnly) metadata = withValuesOnlyHeader(credentials);
+    else if (call.isBoundedPage) metadata = withBoundedPageHeader(credentials);
     return {
       timeoutMs: deadlineMs === undefined ? undefined : Math.max(deadlineMs - this.clock.nowMs(), 0),
       signal: options.signal,

@@ -5,6 +5,8 @@
  * even if it returns a promise or an iterator. So every public function either encodes its request
  * before it returns, as `Calls` does, or starts by making a copy with {@link copyBytes}.
  */
+import { isUtf8 } from 'node:buffer';
+import { inspect } from 'node:util';
 import { keyFromBytes, keyToBytes, prefixEnd } from '@quorate/base';
 
 /** A key or value: raw bytes, or a string that is encoded as UTF-8. */
@@ -59,6 +61,12 @@ function shortText(text: string): Buffer {
     buffer[i] = code;
   }
   return buffer;
+}
+
+/** Returns a JavaScript expression for a key, on one line, that a user can paste from a message. */
+export function quoteKey(key: Buffer): string {
+  if (!isUtf8(key)) return `Buffer.from('${key.toString('hex')}', 'hex')`;
+  return inspect(key.toString(), { maxStringLength: null, breakLength: Number.POSITIVE_INFINITY, colors: false });
 }
 
 /**

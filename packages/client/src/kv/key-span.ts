@@ -1,7 +1,8 @@
 /** Turns a prefix and bounds into the range of keys that a request or a comparison covers. */
 import { inspect } from 'node:util';
-import { type Bytes, copyToBuffer, endOfPrefix, zeroKey } from '../common/bytes.ts';
+import { type Bytes, copyToBuffer, endOfPrefix, quoteKey, zeroKey } from '../common/bytes.ts';
 import type { OptionTable } from '../common/check-options.ts';
+import { warnOnce } from '../common/listener.ts';
 
 /** Selects the keys of a prefix that are in `[start, end)`. Both are full keys, including the prefix. */
 export interface KeyBounds {
@@ -13,7 +14,7 @@ export interface KeyBounds {
 
 /** The bounds of a listing, and the position from which it continues. */
 export interface SpanOptions extends KeyBounds {
-  readonly after?: Bytes | undefined;
+  readonly after?: Bytes | null | undefined;
   readonly reverse?: boolean | undefined;
 }
 
@@ -30,21 +31,29 @@ export const boundNames: OptionTable<KeyBounds> = { start: true, end: true };
 
 /**
  * Returns the keys of `prefix` that the options select, in new buffers. The span never leaves
- * the prefix, so a permission for the prefix covers it. Throws TypeError for an invalid argument.
+ * the prefix, so a permission for the prefix covers it. Throws TypeError for an invalid argument,
+ * and warns once about bounds that are probably a mistake.
  */
 export function spanOf(prefix: Bytes, { start, end, after, reverse = false }: SpanOptions = {}): KeySpan {
   const first = copyToBuffer(prefix, 'key');
   const whole = { key: first.length === 0 ? zeroKey : first, rangeEnd: endOfPrefix(first) };
   let span: KeySpan | undefined = whole;
-  const last = after === undefined ? undefined : copyToBuffer(after, 'after');
+  const last = after === undefined || after === null ? undefined : copyToBuffer(after, 'after');
   if (last !== undefined && last.length > 0) {
     // A caller that passes only the suffix of a key would get the first page forever.
     if (reverse ? !spanHas(whole, last) : last.compare(first) < 0)
       throw new TypeError(`after must be a full key that starts with ${inspect(String(first))}`);
+    checkBound('after', last, first);
     span = spanAfter(whole, last, reverse);
   }
-  if (start !== undefined) span = from(span, copyToBuffer(start, 'start'));
-  if (end !== undefined) span = below(span, copyToBuffer(end, 'end'));
+  const lower = start === undefined ? undefined : copyToBuffer(start, 'start');
+  const upper = end === undefined ? undefined : copyToBuffer(end, 'end');
+  // An empty `start` is the usual way to begin at the first key.
+  if (lower !== undefined && lower.length > 0) checkBound('start', lower, first);
+  if (upper !== undefined) checkBound('end', upper, first);
+  if (reverse && lower !== undefined && upper !== undefined) checkOrder(lower, upper);
+  if (lower !== undefined) span = from(span, lower);
+  if (upper !== undefined) span = below(span, upper);
   if (span !== undefined) return span;
   const inside = successorOf(whole.key);
   return { key: inside, rangeEnd: inside };
@@ -69,6 +78,23 @@ export function parseLimit(limit: number = 0): number {
   if (limit === 0 || limit === Number.POSITIVE_INFINITY) return Number.POSITIVE_INFINITY;
   if (Number.isInteger(limit) && limit > 0) return limit;
   throw new TypeError(`limit must be a non-negative integer, not ${inspect(limit)}`);
+}
+
+/** Warns about a bound outside its prefix, which selects either all of the keys or none. */
+function checkBound(name: 'start' | 'end' | 'after', bound: Buffer, prefix: Buffer): void {
+  if (bound.subarray(0, prefix.length).equals(prefix) || bound.equals(endOfPrefix(prefix))) return;
+  const problem = `${name} ${quoteKey(bound)} lacks the prefix ${quoteKey(prefix)}, so it selects all of its keys or none`;
+  warnOnce(
+    `${problem}; pass a full key, such as ${quoteKey(Buffer.concat([prefix, bound]))}`,
+    `${name} lacks its prefix`,
+  );
+}
+
+/** Warns about bounds in the order of a descending listing, as some other stores expect them. */
+function checkOrder(start: Buffer, end: Buffer): void {
+  if (start.compare(end) <= 0) return;
+  const problem = `start ${quoteKey(start)} is greater than end ${quoteKey(end)}, which selects no keys`;
+  warnOnce(`${problem}; swap them, because start is the lower bound even with reverse`, 'inverted bounds');
 }
 
 function from(span: KeySpan | undefined, start: Buffer): KeySpan | undefined {

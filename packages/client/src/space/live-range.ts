@@ -5,12 +5,14 @@ import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/pro
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
 import { spanOf } from '../kv/key-span.ts';
-import { pagesOf } from './pages.ts';
+import { defaultPageKeys, pagesOf } from './pages.ts';
 import { RangeFollower, type RangeFollowerOptions } from './range-follower.ts';
 import type { Space } from './space.ts';
 
 /** Receives the initial keys, then each change once. */
 export interface KeyCopy {
+  /** Called with each key that is read or written, even if its text and revision are already known. */
+  checkKey?(key: Buffer): void;
   put(kv: KeyValue): void;
   delete(key: string, revision: number): void;
   /** Called whenever the copy is consistent at one revision: after a load and after each update. */
@@ -18,8 +20,6 @@ export interface KeyCopy {
   /** Called after each load. Keys that came and went since the previous state are not reported. */
   loaded?(): void;
 }
-
-const pageKeys = 1_000;
 
 export class LiveRange extends RangeFollower {
   readonly #space: Space;
@@ -40,7 +40,8 @@ export class LiveRange extends RangeFollower {
     const span = end === undefined ? spanOf(prefix) : { key: prefix, rangeEnd: end };
     const gone = new Set(this.#revisions.keys());
     let first: ResponseHeader | undefined;
-    for await (const { kvs, header } of pagesOf(this.#space, { span, revision: 0, pageKeys }, call)) {
+    const paging = { span, revision: 0, pageKeys: defaultPageKeys, boundsBytes: true };
+    for await (const { kvs, header } of pagesOf(this.#space, paging, call)) {
       if (first === undefined && this.detectReplacedStore(header))
         for (const key of this.#revisions.keys()) this.#revisions.set(key, 0);
       first ??= header;
@@ -64,6 +65,7 @@ export class LiveRange extends RangeFollower {
   }
 
   #put(kv: KeyValue): void {
+    this.#copy.checkKey?.(kv.key);
     const key = kv.key.toString();
     if (this.#revisions.get(key) === kv.modRevision) return;
     this.#revisions.set(key, kv.modRevision);

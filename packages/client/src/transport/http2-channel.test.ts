@@ -63,7 +63,9 @@ test.for([0, 1, 2, 3, 4])('reports an unsent call if a new connection is lost af
   const options = { clock: new ManualClock(), keepalive, connect, explain: String };
   const channel = new Http2Channel(parseEndpoint('127.0.0.1:2379'), options);
   const errors: unknown[] = [];
-  channel.unary('/path', Buffer.alloc(0), {} as never).catch((error: unknown) => errors.push(error));
+  channel
+    .unary('/path', Buffer.alloc(0), { timeoutMs: undefined, signal: undefined, metadata: {} })
+    .catch((error: unknown) => errors.push(error));
   const [events] = connect.mock.lastCall!;
   const { openWithRequest } = connect.mock.results[0]!.value;
 

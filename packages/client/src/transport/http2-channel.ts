@@ -9,6 +9,7 @@ import type { CallEnd, CallListener, ConnectOptions, RpcCall, RpcConnection, Rpc
 import { deadlineError, dialTimeout, endedByMember, RpcError } from '../common/errors.ts';
 import type { Attempt, BidiStream, Channel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
+import { boundedPageHeader, pageBytesMax } from './page-size.ts';
 import { ReadAhead } from './read-ahead.ts';
 
 /** The connection options that the channel supplies. */
@@ -195,7 +196,9 @@ export class Http2Channel implements Channel {
   #send(unary: UnaryCall): void {
     const { path, request } = unary.pending;
     const { attempt } = unary;
-    const call = this.#connection!.openWithRequest(path, request, unary, attempt);
+    const isPage = attempt.metadata[boundedPageHeader] === 'true';
+    const options = isPage ? { ...attempt, receiveBytesMax: pageBytesMax } : attempt;
+    const call = this.#connection!.openWithRequest(path, request, unary, options);
     if (attempt.flight !== undefined) attempt.flight.call = call;
     if (attempt.signal !== undefined) unary.cancelWith(attempt.signal, call);
   }

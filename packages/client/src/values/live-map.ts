@@ -8,6 +8,7 @@ import type { Limits } from '../common/time-limits.ts';
 import { type KeyCopy, LiveRange } from '../space/live-range.ts';
 import type { Space } from '../space/space.ts';
 import { InvalidValues } from './invalid-values.ts';
+import { collisionError, listedKey, mayCollide } from './listed-keys.ts';
 import { InvalidValueError } from './value-codec.ts';
 
 /** A change to a {@link LiveMap}. `value` is undefined if the key was deleted. */
@@ -39,8 +40,9 @@ export interface LiveMapOptions<Value> {
    */
   readonly onChange?: (change: MapChange<Value>) => void;
   /**
-   * Called with the error for an invalid value. The map keeps the key's last valid value. Default:
-   * emits a process warning.
+   * Called with the error for an invalid value. The map keeps the key's last valid value. It is also
+   * called when a binary key replaces another that decodes to the same text. Default: emits a process
+   * warning.
    */
   readonly onInvalid?: (error: unknown) => void;
   /**
@@ -81,6 +83,10 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
   readonly #done = new AbortController();
   readonly #range: LiveRange;
   readonly #invalid: InvalidValues;
+  /** The bytes, in hex, behind each text that several keys can decode to. */
+  readonly #ambiguousKeys = new Map<string, string>();
+  /** The first collision of two keys in the initial load. */
+  #collision: Error | undefined;
   /** True once the initial load has completed. */
   #isOpen = false;
   /** The last reported problem, or undefined if there is none. */
@@ -113,6 +119,7 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     map.done.addEventListener('abort', () => signal?.removeEventListener('abort', close), { once: true });
     try {
       await map.#range.load({ signal: map.done, ...(timeoutMs === undefined ? {} : { timeoutMs }) });
+      if (map.#collision !== undefined) throw map.#collision;
     } catch (error) {
       map.close();
       throw error;
@@ -199,11 +206,22 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
 
   get #copy(): KeyCopy {
     return {
+      checkKey: (key) => this.#checkKey(key),
       put: (kv) => this.#put(kv),
       delete: (key) => this.#delete(key),
       complete: () => {},
       loaded: () => this.#onReload?.(),
     };
+  }
+
+  #checkKey(key: Buffer): void {
+    const text = listedKey(key);
+    if (!mayCollide(text)) return;
+    const [known, hex] = [this.#ambiguousKeys.get(text), key.toString('hex')];
+    this.#ambiguousKeys.set(text, hex);
+    if (known === undefined || known === hex) return;
+    if (this.#isOpen) this.#invalid.report(collisionError(key));
+    else this.#collision ??= collisionError(key);
   }
 
   #put(kv: KeyValue): void {
@@ -229,6 +247,7 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
   }
 
   #delete(key: string): void {
+    this.#ambiguousKeys.delete(key);
     const previous = this.#values.get(key);
     if (this.#values.delete(key)) this.#notify({ key, value: undefined, previous });
   }

@@ -1,5 +1,7 @@
-import { expect, test, vi } from 'vitest';
+import { expect, expectTypeOf, test, vi } from 'vitest';
 import { MiniCluster } from '../testing/mini-cluster.ts';
+import { warningsOf } from '../testing/warnings.ts';
+import type { PagesOptions, ScanOptions } from './value-ranges.ts';
 
 function setUp() {
   const cluster = new MiniCluster();
@@ -60,4 +62,47 @@ test('map returns the entries of a replaced scan', async () => {
     yield ['mocked', 1];
   });
   expect(await json.map('k/')).toEqual(new Map([['mocked', 1]]));
+});
+
+test.for<[ScanOptions, number, string]>([
+  [{ start: '2' }, 3, "start '2' lacks the prefix 'k/'"],
+  [{ start: 'two' }, 0, "pass a full key, such as 'k/two'"],
+  [{ end: '2' }, 0, "end '2' lacks the prefix 'k/'"],
+  [{ end: 'two' }, 3, "end 'two' lacks the prefix 'k/'"],
+  [{ after: 'two' }, 0, "after 'two' lacks the prefix 'k/'"],
+  [{ start: 'k/3', end: 'k/1', reverse: true }, 0, 'swap them'],
+])('map with %j returns %i keys, and warns once', async ([options, size, warning]) => {
+  const { json } = setUp();
+  const warnings = await warningsOf(async () => {
+    for (let i = 0; i < 2; i++) expect((await json.map('k/', options)).size).toBe(size);
+  });
+  expect(warnings).toEqual([expect.stringContaining(warning)]);
+});
+
+test.for(['count', 'deletePrefix'] as const)('%s warns about a bound without the prefix', async (method) => {
+  const { json } = setUp();
+  const warnings = await warningsOf(async () => expect(await json[method]('k/', { end: '2' })).toBe(0));
+  expect(warnings).toEqual([expect.stringContaining('lacks the prefix')]);
+});
+
+test.for<[string, ScanOptions, number]>([
+  ['k/', { start: 'k/', end: 'k0' }, 3],
+  ['k/', { start: 'k0' }, 0],
+  ['k/', { start: '', after: '' }, 3],
+  ['', { start: 'a', end: 'z' }, 3],
+  ['k/', { start: 'k/2', end: 'k/2', reverse: true }, 0],
+  ['k/', { start: 'k/3', end: 'k/1' }, 0],
+  ['k/', { limit: 0 }, 3],
+])('map of %j with %j returns %i keys, without a warning', async ([prefix, options, size]) => {
+  const { json } = setUp();
+  expect(await warningsOf(async () => expect((await json.map(prefix, options)).size).toBe(size))).toEqual([]);
+});
+
+test('listings accept an unset after and limit, which the older option types still exclude', async () => {
+  const { json } = setUp();
+  const unset = { after: null, limit: undefined };
+  const firsts = [json.scan('k/', unset), json.keys('k/', unset), json.pages('k/', unset)].map((one) => one.next());
+  const [entry, key, page] = (await Promise.all(firsts)).map(({ value }) => value);
+  expect([entry, key, page]).toEqual([['k/1', 1], 'k/1', await json.map('k/', unset)]);
+  expectTypeOf<(ScanOptions | PagesOptions)['after']>().toEqualTypeOf<string | Uint8Array | undefined>();
 });

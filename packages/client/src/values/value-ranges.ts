@@ -1,14 +1,16 @@
 /** Lists, counts and deletes the keys of a prefix. See docs/internals/typed-ranges.md. */
 import { inspect } from 'node:util';
-import type { KeyValue, RangeResponse } from '@quorate/proto';
+import { type KeyValue, KvError, type RangeResponse } from '@quorate/proto';
 import { type CallOptions, callNames, resolveCallOptions } from '../calls/call-options.ts';
-import { type Bytes, endOfPrefix, toBuffer } from '../common/bytes.ts';
+import { type Bytes, endOfPrefix, quoteKey, toBuffer } from '../common/bytes.ts';
+import { withStack } from '../common/caller-stack.ts';
 import { noOptions, type OptionTable, parseStrictOptions } from '../common/check-options.ts';
 import { callListener } from '../common/listener.ts';
 import { boundNames, type KeyBounds, parseLimit, spanOf } from '../kv/key-span.ts';
 import type { MirrorOptions } from '../space/mirror.ts';
-import { PageCursor, type PageOptions, pagesOf } from '../space/pages.ts';
+import { defaultPageKeys, PageCursor, type PageOptions, pagesOf } from '../space/pages.ts';
 import type { Space } from '../space/space.ts';
+import { listedKey, mayCollide, uniqueKey } from './listed-keys.ts';
 import { readValue, type ValueCodec } from './value-codec.ts';
 
 /** Options of {@link Values.scan}, {@link Values.map} and {@link Values.keys}. */
@@ -22,7 +24,7 @@ export interface ScanOptions extends CallOptions, KeyBounds, Pick<MirrorOptions,
    * those are the smaller keys.
    */
   readonly after?: Bytes | undefined;
-  /** Maximum number of keys. Default: 0, for no limit. */
+  /** Maximum number of keys, including those that `onInvalid` skips. Default: 0, for no limit. */
   readonly limit?: number;
   /**
    * Called with the error for a value that cannot be decoded, which is then skipped. Default: the
@@ -35,6 +37,20 @@ export interface ScanOptions extends CallOptions, KeyBounds, Pick<MirrorOptions,
 export interface PagesOptions extends Omit<ScanOptions, 'pageKeys'> {
   /** Number of keys per page. Default: 1,000. */
   readonly limit?: number;
+}
+
+/** What a listing accepts: {@link ScanOptions}, with an `after` or a `limit` that may be unset. */
+export interface ScanOptionsInit extends Omit<ScanOptions, 'after' | 'limit'> {
+  /** Like {@link ScanOptions.after}. With null, as from `searchParams.get`, it starts at the first key. */
+  readonly after?: Bytes | null | undefined;
+  /** Maximum number of keys, including those that `onInvalid` skips. Default: 0, for no limit. */
+  readonly limit?: number | undefined;
+}
+
+/** What {@link Values.pages} accepts: {@link PagesOptions}, with an `after` or a `limit` that may be unset. */
+export interface PagesOptionsInit extends Omit<ScanOptionsInit, 'pageKeys'> {
+  /** Number of keys per page. Default: 1,000. */
+  readonly limit?: number | undefined;
 }
 
 /** Options of {@link Values.count}. */
@@ -67,14 +83,17 @@ const boundedCallNames: OptionTable<CountOptions & DeletePrefixOptions> = { ...c
 
 /** Stands for a value that was reported to `onInvalid`. */
 const skipped = Symbol('skipped');
+/** How many keys of earlier pages are remembered to detect a collision. */
+const ambiguousKeysMax = 100_000;
 
-export function parseListing(what: 'scan' | 'keys', prefix: Bytes, given: ScanOptions): Listing {
+export function parseListing(what: 'scan' | 'keys', prefix: Bytes, given: ScanOptionsInit): Listing {
   const options = parseStrictOptions(what, given, scanNames);
-  const { revision = 0, pageKeys = 1_000, reverse = false, onInvalid } = options;
+  const { revision = 0, pageKeys = defaultPageKeys, reverse = false, onInvalid } = options;
   const span = spanOf(prefix, options);
   const limit = parseLimit(options.limit);
   const call = resolveCallOptions(options, undefined) ?? noOptions;
-  return { span, revision, pageKeys, limit, reverse, keysOnly: what === 'keys', onInvalid, call };
+  const boundsBytes = options.pageKeys === undefined;
+  return { span, revision, pageKeys, boundsBytes, limit, reverse, keysOnly: what === 'keys', onInvalid, call };
 }
 
 export async function readMap<Value>(
@@ -84,15 +103,19 @@ export async function readMap<Value>(
 ): Promise<Map<string, Value>> {
   const found = new Map<string, Value>();
   const cursor = new PageCursor(space, listing, listing.call);
-  for (let page: Promise<RangeResponse> | undefined = cursor.next(); page !== undefined; ) {
-    const { kvs } = await page;
-    // The member reads the next page while this one is decoded. If decoding throws, nothing awaits it.
-    page = cursor.hasMore ? cursor.next() : undefined;
-    page?.catch(() => {});
-    for (const kv of kvs) {
-      const value = listedValue(codec, kv, listing);
-      if (value !== skipped) found.set(kv.key.toString(), value);
+  try {
+    for (let page: Promise<RangeResponse> | undefined = cursor.next(); page !== undefined; ) {
+      const { kvs } = await page;
+      // The member reads the next page while this one is decoded. If decoding throws, nothing awaits it.
+      page = cursor.hasMore ? cursor.next() : undefined;
+      page?.catch(() => {});
+      for (const kv of kvs) {
+        const value = listedValue(codec, kv, listing);
+        if (value !== skipped) found.set(uniqueKey(kv.key, found), value);
+      }
     }
+  } catch (error) {
+    throw explained(error, listing, undefined);
   }
   return found;
 }
@@ -102,23 +125,55 @@ export async function* scanEntries<Value>(
   codec: ValueCodec<Value>,
   listing: Listing,
 ): AsyncGenerator<[string, Value], void, undefined> {
-  for await (const { kvs } of pagesOf(space, listing, listing.call)) {
+  let last: Buffer | undefined;
+  for await (const kvs of resumablePages(space, listing, () => last)) {
     for (const kv of kvs) {
       const value = listedValue(codec, kv, listing);
-      if (value !== skipped) yield [kv.key.toString(), value];
+      if (value !== skipped) yield [listedKey(kv.key), value];
+      last = kv.key;
     }
   }
 }
 
 export async function* scanKeys(space: Space, listing: Listing): AsyncGenerator<string, void, undefined> {
-  for await (const { kvs } of pagesOf(space, listing, listing.call)) {
+  let last: Buffer | undefined;
+  for await (const kvs of resumablePages(space, listing, () => last)) {
     for (const { key } of kvs) {
       listing.call.signal?.throwIfAborted();
-      yield key.toString();
+      yield listedKey(key);
+      last = key;
     }
   }
 }
 
+/** Yields Maps of `listing.pageKeys` entries, however many responses each of them takes. */
+export async function* scanPages<Value>(
+  space: Space,
+  codec: ValueCodec<Value>,
+  listing: Listing,
+): AsyncGenerator<Map<string, Value>, void, undefined> {
+  let page = new Map<string, Value>();
+  let last: Buffer | undefined;
+  const ambiguous = new Set<string>();
+  const taken = { has: (text: string) => page.has(text) || ambiguous.has(text) };
+  for await (const kvs of resumablePages(space, { ...listing, boundsBytes: true }, () => last)) {
+    for (const kv of kvs) {
+      const value = listedValue(codec, kv, listing);
+      if (value === skipped) continue;
+      const text = uniqueKey(kv.key, taken);
+      if (ambiguous.size === ambiguousKeysMax) ambiguous.clear();
+      if (mayCollide(text)) ambiguous.add(text);
+      page.set(text, value);
+      if (page.size < listing.pageKeys) continue;
+      yield page;
+      page = new Map();
+      last = kv.key;
+    }
+  }
+  if (page.size > 0) yield page;
+}
+
+/** Like {@link scanPages}, for the entries of a replaced `scan`. */
 export async function* inPages<Value>(
   entries: AsyncIterable<[string, Value]>,
   pageKeys: number,
@@ -145,6 +200,32 @@ export async function deleteKeys({ kv }: Space, prefix: Bytes, given: DeletePref
   checkDeletedRange(toBuffer(prefix, 'prefix'), options, given ?? noOptions);
   const { key, rangeEnd } = spanOf(prefix, options);
   return (await kv.delete(key, { end: rangeEnd }, resolveCallOptions(options, undefined))).deleted;
+}
+
+/** Yields the pairs of each response. `lastKey` returns the last key that the application has received. */
+async function* resumablePages(
+  space: Space,
+  listing: Listing,
+  lastKey: () => Buffer | undefined,
+): AsyncGenerator<readonly KeyValue[], void, undefined> {
+  try {
+    for await (const { kvs } of pagesOf(space, listing, listing.call)) yield kvs;
+  } catch (error) {
+    throw explained(error, listing, lastKey());
+  }
+}
+
+/** Adds the way to continue to a `compacted` error. `last` is undefined if the application has received nothing. */
+function explained(error: unknown, { revision }: Listing, last: Buffer | undefined): unknown {
+  if (!(error instanceof KvError && error.code === 'compacted')) return error;
+  // Reading in parts is no remedy if the caller has asked for a revision that is gone.
+  if (last === undefined && revision > 0) return error;
+  const advice =
+    last === undefined
+      ? 'repeat the call, or read the range in parts with limit and after'
+      : `to continue at the current revision, repeat the call ${revision > 0 ? 'without revision and ' : ''}with after: ${quoteKey(last)}`;
+  const message = `${error.message} during the listing; ${advice}`;
+  return withStack(Object.assign(new KvError('compacted', { cause: error }), { message }));
 }
 
 function listedValue<Value>(

@@ -11,6 +11,7 @@ import { checkArgumentCount, noOptions, type OptionTable, parseStrictOptions } f
 import { eagerGenerator } from '../common/eager-generator.ts';
 import { limitNames } from '../common/time-limits.ts';
 import { compare, op } from '../kv/txn.ts';
+import { defaultPageKeys } from '../space/pages.ts';
 import type { Space } from '../space/space.ts';
 import { MultiKeyReader, parseKeys } from './get-many.ts';
 import { LiveMap, type LiveMapOptions } from './live-map.ts';
@@ -23,13 +24,14 @@ import {
   type DeletePrefixOptions,
   deleteKeys,
   inPages,
-  type PagesOptions,
+  type PagesOptionsInit,
   parseListing,
   readMap,
-  type ScanOptions,
+  type ScanOptionsInit,
   scanEntries,
   scanKeys,
   scanNames,
+  scanPages,
 } from './value-ranges.ts';
 import { type Change, type UpdateOptions, ValueUpdates } from './value-updates.ts';
 import { ValueWatcher, type ValueWatchOptions } from './value-watcher.ts';
@@ -353,7 +355,8 @@ export class Values<Base> {
   }
 
   /**
-   * Reads the keys under `prefix` into a Map, in key order and at one revision.
+   * Reads the keys under `prefix` into a Map, in key order and at one revision. Rejects if two binary
+   * keys decode to the same text.
    *
    * @example
    * ```ts
@@ -362,7 +365,7 @@ export class Values<Base> {
    */
   async map<Value extends Base = Base>(
     prefix: Bytes,
-    options: ScanOptions = {},
+    options: ScanOptionsInit = {},
     ...extra: never[]
   ): Promise<Map<string, Value>> {
     checkArgumentCount('map(prefix, options)', extra);
@@ -376,11 +379,12 @@ export class Values<Base> {
   /**
    * Iterates over the keys under `prefix` in key order. It reads them in pages at one revision, so
    * the range can be of any size. An unfinished iterator delays the compaction of that revision
-   * until it is closed or garbage collected.
+   * until it is closed or garbage collected. If it is compacted anyway, the `compacted` error names
+   * the key to pass as `after`.
    */
   scan<Value extends Base = Base>(
     prefix: Bytes,
-    options: ScanOptions = {},
+    options: ScanOptionsInit = {},
     ...extra: never[]
   ): AsyncGenerator<[string, Value], void, undefined> {
     return eagerGenerator(() => {
@@ -392,7 +396,7 @@ export class Values<Base> {
   /** Iterates over the keys under `prefix` like {@link scan}, without transferring their values. */
   keys(
     prefix: Bytes,
-    options: Omit<ScanOptions, 'onInvalid'> = noOptions,
+    options: Omit<ScanOptionsInit, 'onInvalid'> = noOptions,
     ...extra: never[]
   ): AsyncGenerator<string, void, undefined> {
     return eagerGenerator(() => {
@@ -414,12 +418,15 @@ export class Values<Base> {
    */
   pages<Value extends Base = Base>(
     prefix: Bytes,
-    options: PagesOptions = {},
+    options: PagesOptionsInit = {},
     ...extra: never[]
   ): AsyncGenerator<Map<string, Value>, void, undefined> {
     return eagerGenerator(() => {
-      const { limit: pageKeys = 1_000, ...rest } = parseStrictOptions('scan', options, scanNames);
-      return inPages(this.scan<Value>(prefix, { ...rest, pageKeys }, ...extra), pageKeys);
+      const { limit: pageKeys = defaultPageKeys, ...rest } = parseStrictOptions('scan', options, scanNames);
+      const paging = { ...rest, pageKeys };
+      if (this.scan !== builtInScan) return inPages(this.scan<Value>(prefix, paging, ...extra), pageKeys);
+      checkArgumentCount('pages(prefix, options)', extra);
+      return scanPages(this.#space, this.#codec as ValueCodec<Value>, parseListing('scan', prefix, paging));
     });
   }
 
@@ -481,5 +488,5 @@ export class Values<Base> {
   }
 }
 
-/** If a subclass or a mock replaces `scan`, `map` returns the entries of the replacement. */
+/** If a subclass or a mock replaces `scan`, `map` and `pages` return the entries of the replacement. */
 const builtInScan: unknown = Values.prototype.scan;

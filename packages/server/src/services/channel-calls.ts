@@ -4,6 +4,7 @@ import { RpcError } from '@quorate/client';
 import {
   type Attempt,
   type AttemptListener,
+  boundedPageHeader,
   deadlineError,
   embeddedEndpoint as endpoint,
   ReadAhead,
@@ -38,6 +39,8 @@ const noMetadata = new OwnMetadata();
 const requireLeader = new OwnMetadata({ hasleader: 'true' });
 const valuesOnly = new OwnMetadata({ [valuesOnlyHeader]: 'true' });
 const requireLeaderValuesOnly = new OwnMetadata({ hasleader: 'true', [valuesOnlyHeader]: 'true' });
+const boundedPage = new OwnMetadata({ [boundedPageHeader]: 'true' });
+const requireLeaderBoundedPage = new OwnMetadata({ hasleader: 'true', [boundedPageHeader]: 'true' });
 
 export class ChannelCalls extends CallGroup {
   readonly clock: Clock;
@@ -339,7 +342,8 @@ export class StreamCall extends ChannelCall implements ServerStream<unknown> {
 }
 
 function ownMetadataOf(metadata: Attempt['metadata']): OwnMetadata {
-  const isValuesOnly = metadata[valuesOnlyHeader] === 'true';
-  if (metadata['hasleader'] === 'true') return isValuesOnly ? requireLeaderValuesOnly : requireLeader;
-  return isValuesOnly ? valuesOnly : noMetadata;
+  const needsLeader = metadata['hasleader'] === 'true';
+  if (metadata[valuesOnlyHeader] === 'true') return needsLeader ? requireLeaderValuesOnly : valuesOnly;
+  if (metadata[boundedPageHeader] === 'true') return needsLeader ? requireLeaderBoundedPage : boundedPage;
+  return needsLeader ? requireLeader : noMetadata;
 }

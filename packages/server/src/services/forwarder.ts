@@ -1,7 +1,7 @@
 /** Serves the client API by passing each call to a channel, without decoding its messages. */
 import { Wakeup } from '@quorate/base';
 import { RpcError } from '@quorate/client';
-import { type Attempt, type Channel, valuesOnlyHeader } from '@quorate/client/internal';
+import { type Attempt, boundedPageHeader, type Channel, valuesOnlyHeader } from '@quorate/client/internal';
 import { type AnyMethod, type Codec, exactlyOnceMethods, methodsByPath, Status } from '@quorate/proto';
 import {
   type BidiHandler,
@@ -16,7 +16,7 @@ import {
 import type { ForwardedAttempt } from './channel-calls.ts';
 
 /** The request metadata that is passed on. Credentials are not: calls get the channel's own. */
-const forwardedNames = ['hasleader', valuesOnlyHeader];
+const forwardedNames = ['hasleader', valuesOnlyHeader, boundedPageHeader];
 /** How long a call without a timeout waits for the channel to connect. */
 const connectTimeoutMs = 60_000;
 

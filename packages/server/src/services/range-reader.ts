@@ -121,6 +121,11 @@ export class RangeReader {
     return encodeRangeHead({ headerPrefix, revision: this.#view.revision });
   }
 
+  /** Encodes the tail of a response that ends before its last slice. Requires {@link rest}. */
+  earlyTail(): Buffer {
+    return encodeRangeTail({ count: this.keyCount, more: true });
+  }
+
   /** Encodes `more` and `count`. Without {@link rest}, they are known only after the last slice. */
   tail(): Buffer {
     return encodeRangeTail(this.#scan.summary);

@@ -4,6 +4,7 @@
  */
 import { isPointRead, measureRange, ResponseLimit, rangeResponse, readonlyTxnResponse } from '@quorate/apply';
 import { type Clock, finishSteps } from '@quorate/base';
+import { boundedPageHeader, pageTargetBytes } from '@quorate/client/internal';
 import type { Store } from '@quorate/mvcc';
 import {
   encodeRangeResponse,
@@ -135,13 +136,15 @@ export class RangeServer {
    * must be read as a whole list.
    */
   *#reserve(
-    { view }: SlicedRead,
+    { view, call }: SlicedRead,
     request: RangeRequest,
     reserved: ReservedReply<RangeResponse>,
   ): ReadSteps<number | undefined> {
     const memory = reserved.memory.account.isEmbedded ? this.#scarceMemory : undefined;
     const bytesMax = Math.max(reserved.bytesMax, memory?.idleResponseBytesMax ?? 0);
     const rowBytes = yield* measureRange(view, request, measuredKeysMax, bytesMax);
+    // A page that will end early reserves its slices as it reads them.
+    if (rowBytes > pageTargetBytes && isBoundedPage(call)) return undefined;
     const isWhole = memory !== undefined && rowBytes > sliceLimits.sizeBytesMax;
     if (isWhole) reserved.bytesMax = bytesMax;
     reserved.reserve(rowBytes, 'final');
@@ -173,6 +176,8 @@ export class RangeServer {
         reserved?.reserve(bytes + reader.sorterBytes, 'growing');
       }
       if (reader.isDone) return [...pieces, reader.tail()];
+      const endsEarly = bytes >= pageTargetBytes && reader.rest !== undefined && isBoundedPage(read.call);
+      if (endsEarly) return [...pieces, reader.earlyTail()];
     }
   }
 
@@ -199,4 +204,8 @@ export class RangeServer {
     const { memory } = this.#options;
     return memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin ? memory : undefined;
   }
+}
+
+function isBoundedPage(call: ReadCall | undefined): boolean {
+  return call?.metadata?.get(boundedPageHeader) === 'true';
 }

@@ -9,7 +9,7 @@ import type { SliceQueue } from '../common/slice-queue.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 
 /** The call that a read serves. Reads from within the member have none of these fields. */
-export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer' | 'memory' | 'onCancel'>>;
+export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer' | 'memory' | 'onCancel' | 'metadata'>>;
 
 /** Suspends a read until `resume` is called, at most once. */
 export type Wait = (resume: () => void) => void;

@@ -1,6 +1,6 @@
 /** What an application and the thread of its member tell each other, apart from the framing. */
 import type { LogFields } from '@quorate/base';
-import { type Attempt, valuesOnlyHeader } from '@quorate/client/internal';
+import { type Attempt, boundedPageHeader, valuesOnlyHeader } from '@quorate/client/internal';
 import type { LeaveMode, ReplicaStatus } from '@quorate/fleet';
 import type { ErrorCopy } from './error-copy.ts';
 
@@ -76,8 +76,12 @@ export const metadataByFlags: readonly Attempt['metadata'][] = [
   { hasleader: 'true' },
   { [valuesOnlyHeader]: 'true' },
   { hasleader: 'true', [valuesOnlyHeader]: 'true' },
+  { [boundedPageHeader]: 'true' },
+  { hasleader: 'true', [boundedPageHeader]: 'true' },
 ];
 
 export function flagsOf(metadata: Attempt['metadata']): number {
-  return (metadata['hasleader'] === 'true' ? 1 : 0) | (metadata[valuesOnlyHeader] === 'true' ? 2 : 0);
+  const leaderFlag = metadata['hasleader'] === 'true' ? 1 : 0;
+  if (metadata[valuesOnlyHeader] === 'true') return leaderFlag | 2;
+  return metadata[boundedPageHeader] === 'true' ? leaderFlag | 4 : leaderFlag;
 }

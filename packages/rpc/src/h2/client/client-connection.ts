@@ -262,9 +262,11 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     return this.options.clock.after(this.options.connectTimeoutMs, () => this.fail('connection timed out'));
   }
 
-  private start(call: ClientCall, { timeoutMs, isBackground = false }: RpcCallOptions, goesFirst = false): RpcCall {
+  private start(call: ClientCall, options: RpcCallOptions, goesFirst = false): RpcCall {
+    const { timeoutMs, isBackground = false, receiveBytesMax } = options;
     const { clock, sleepsWhenIdle } = this.options;
     call.isBackground = isBackground;
+    if (receiveBytesMax !== undefined) call.receiveBytesMax = Math.min(call.receiveBytesMax, receiveBytesMax);
     if (!isBackground && this.foregroundCount++ === 0 && sleepsWhenIdle === true) this.socket.ref();
     if (this.isClosed) {
       const status = unavailable(this.failure ?? this.closingReason ?? 'the connection is closed');

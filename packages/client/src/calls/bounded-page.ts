@@ -1,0 +1,41 @@
+/**
+ * Marks a range request whose caller accepts fewer keys than its limit, so that the size of the
+ * response can be bounded. A member ends such a response early. Other servers ignore the mark, and the
+ * built-in transport rejects their response before it is buffered. See docs/internals/typed-ranges.md.
+ */
+import { noOptions } from '../common/check-options.ts';
+import type { Attempt } from '../transport/channel.ts';
+import { boundedPageHeader } from '../transport/page-size.ts';
+import type { CallOptions } from './call-options.ts';
+import type { Credentials } from './login.ts';
+
+/** A symbol, so that the mark is not an option that applications can set. */
+const mark: unique symbol = Symbol('bounded page');
+
+type MarkedOptions = CallOptions & { readonly [mark]?: true };
+
+/** The marked form of a call without options, which needs no parsing. */
+export const onlyPageMark: CallOptions = { [mark]: true } as MarkedOptions;
+/** Transports cache their encoded headers by the identity of the metadata. */
+const markedCredentials = new WeakMap<Credentials, Attempt['metadata']>();
+
+/** Returns parsed call options with the mark. */
+export function boundedPage(call: CallOptions): CallOptions {
+  if (call === noOptions) return onlyPageMark;
+  const { timeoutMs, signal, retry, endpoint, requireLeader } = call;
+  return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: true } as MarkedOptions;
+}
+
+export function isBoundedPage(call: MarkedOptions | null): boolean {
+  return call?.[mark] === true;
+}
+
+/** Returns the metadata of a marked call. */
+export function withBoundedPageHeader(credentials: Credentials): Attempt['metadata'] {
+  let metadata = markedCredentials.get(credentials);
+  if (metadata === undefined) {
+    metadata = { ...credentials, [boundedPageHeader]: 'true' };
+    markedCredentials.set(credentials, metadata);
+  }
+  return metadata;
+}

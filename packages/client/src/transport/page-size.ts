@@ -1,0 +1,10 @@
+/** The header and the sizes on which a client and a member agree for a page that is bounded in bytes. */
+
+/** The request metadata that marks such a range request, with the value `true`. */
+export const boundedPageHeader = 'quorate-bounded-page';
+
+/** A member adds no further slice to a page of this size. */
+export const pageTargetBytes: number = 4 * 1024 * 1024;
+
+/** The largest page that the transport accepts. It leaves space for a member's last slice, of up to 8 MiB and one value. */
+export const pageBytesMax: number = 4 * pageTargetBytes;

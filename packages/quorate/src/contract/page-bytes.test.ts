@@ -1,0 +1,29 @@
+/** On every kind of handle, a member ends the page of a listing early if its values are large. */
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { handleKinds, openHandle } from '../testing/handles.ts';
+
+const valueBytes = 300_000;
+const keys = Array.from({ length: 60 }, (_, i) => `k/${100 + i}`);
+
+// The owner of a shared directory reads like a plain handle.
+const kinds = handleKinds.filter((kind) => kind !== 'shared owner');
+
+test.each(kinds)('%s: a page is bounded in bytes, even after small values', async (kind) => {
+  const { db, dispose } = await openHandle(kind);
+  onTestFinished(dispose);
+  await db.bytes.putAll(keys.map((key, i) => [key, Buffer.alloc(i < 10 ? 1 : valueBytes)]));
+  const get = vi.spyOn(db.kv, 'get');
+
+  expect([...(await db.bytes.map('k/', { reverse: true, requireLeader: true })).keys()]).toEqual(keys.toReversed());
+  expect((await db.bytes.scan('k/').next()).value?.[0]).toBe(keys[0]);
+  const followed = await db.bytes.follow('k/');
+  followed.close();
+  expect(followed.size).toBe(keys.length);
+
+  const pageSizes = get.mock.settledResults.map(({ value }) => value?.kvs?.length ?? 0);
+  expect(get.mock.settledResults.filter(({ type }) => type === 'rejected')).toEqual([]);
+  expect(Math.max(...pageSizes)).toBeLessThanOrEqual(10 + (12 * 2 ** 20) / valueBytes + 1);
+  get.mockClear();
+  await db.bytes.map('k/', { pageKeys: 1_000, limit: 45 });
+  expect(get).toHaveBeenCalledOnce();
+});

@@ -1,0 +1,47 @@
+/** Tests the size of a listing's pages, and the error of a compacted scan, on real etcd. */
+import { Client, KvError } from 'quorate';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { EtcdProcess, etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';
+
+const valueBytes = 300_000;
+
+describe.each(etcdsToCompare())('etcd $version', needsEtcd, (installation) => {
+  let etcd: EtcdProcess;
+  let client: Client;
+
+  beforeAll(async () => {
+    etcd = await EtcdProcess.start({ installation });
+    client = new Client({ endpoints: [etcd.endpoint] });
+  }, 60_000);
+
+  afterAll(() => {
+    client?.close();
+    etcd?.stop();
+  });
+
+  test('the client receives no page above 16 MiB', async () => {
+    const keys = Array.from({ length: 60 }, (_, i) => `large/${100 + i}`);
+    await client.bytes.putAll(keys.map((key) => [key, Buffer.alloc(valueBytes)]));
+    const get = vi.spyOn(client.kv, 'get');
+    expect([...(await client.bytes.map('large/', { reverse: true })).keys()]).toEqual(keys.toReversed());
+    expect((await client.bytes.pages('large/', { limit: 58 }).next()).value?.size).toBe(58);
+    const pageSizes = get.mock.settledResults.map(({ value }) => value?.kvs?.length ?? 0);
+    get.mockRestore();
+    expect(Math.max(...pageSizes) * valueBytes).toBeLessThan(16 * 2 ** 20);
+  });
+
+  test.each([
+    [false, 'k/1', ['k/2', 'k/3']],
+    [true, 'k/3', ['k/2', 'k/1']],
+  ])('a compacted scan with reverse: %s continues after %s', async (reverse, after, rest) => {
+    const { text } = client.namespace('app/');
+    await text.putAll(['k/1', 'k/2', 'k/3'].map((key) => [key, '']));
+    const scan = text.scan('k/', { reverse, pageKeys: 1 });
+    await scan.next();
+    await client.kv.compact((await text.save('other', ''))!);
+    const error = await scan.next().catch((reason: unknown) => reason);
+    expect(error).toBeInstanceOf(KvError);
+    expect(error).toMatchObject({ code: 'compacted', message: expect.stringContaining(`after: '${after}'`) });
+    expect([...(await text.map('k/', { reverse, after })).keys()]).toEqual(rest);
+  });
+});
