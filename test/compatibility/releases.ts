@@ -69,7 +69,7 @@ export const releases: readonly Release[] = [
       ...testsIn('packages/quorate/src', 'blocked-lock:2 contract/calls:648 contract/write-order:6 embedded-order:30'),
       ...testsIn('packages/quorate/src', 'quorate:53'),
       ...testsIn('packages/recipes/src', 'cache:30 fastify-session:6 keyv:4 pubsub:15 queue:107 queue/controls:34'),
-      ...testsIn('packages/recipes/src', 'queue/history:38 rate-limiter:12 scheduler:46'),
+      ...testsIn('packages/recipes/src', 'queue/history:36 rate-limiter:12 scheduler:46'),
       ...testsIn('test', 'e2e/client/client-docs:46 e2e/client/quiet-watch:3 e2e/recipes/integrations:57'),
       ...testsIn('test', 'e2e/recipes/scheduler:11'),
     },
@@ -88,6 +88,12 @@ export const releases: readonly Release[] = [
         kind: 'corrected result',
         reason: 'an aborted watch of values ended inside a transaction, and now finishes it as in 0.13.0',
       },
+      ...['runs again', 'is paused'].map((how) => ({
+        test: `a completed job that does not fit into its handler's transaction uses no attempt if the worker ${how}`,
+        failure: 'expected { ready: +0, delayed: +0',
+        kind: 'corrected result' as const,
+        reason: 'the handler ran twice despite `attempts: 1`',
+      })),
     ],
   },
   {
