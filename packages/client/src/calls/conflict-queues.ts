@@ -4,6 +4,7 @@
  * attempts each. This affects only performance, because every commit still validates its reads.
  */
 import { type Clock, Deferred, type Key, unlessAborted } from '@quorate/base';
+import { GuardedTransaction } from './guarded-transaction.ts';
 import { type ClaimClient, type GuardedWrite, StarvationGuard } from './starvation-guard.ts';
 
 /**
@@ -47,11 +48,16 @@ export class ConflictQueues {
     return this.#guard.begin(client, this.#prefix + key);
   }
 
+  /** Starts a transaction that is protected likewise. */
+  guardTransaction(client: ClaimClient): GuardedTransaction {
+    return new GuardedTransaction(this.#guard, client, this.#prefix);
+  }
+
   /** Waits for all transactions queued on any of the keys. Rejects with the signal's reason. */
   async take(keys: Iterable<Key>, { clock, signal }: { clock: Clock; signal: AbortSignal }): Promise<Turn> {
     signal.throwIfAborted();
     const names = Array.from(keys, (key) => this.#prefix + key);
-    const before = names.flatMap((name) => this.#queues.get(name) ?? []);
+    const before = [...new Set(names.flatMap((name) => this.#queues.get(name) ?? []))];
     const ended = new Deferred<void>();
     for (const name of names) this.#queues.set(name, ended.promise);
     const end = (): void => {

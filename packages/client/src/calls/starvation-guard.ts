@@ -27,8 +27,15 @@ export interface ClaimClient {
   };
 }
 
+export interface GuardOptions {
+  /** When the write began. Default: now. */
+  readonly startedMs?: number;
+  /** Minimum time between the periodic checks for a claim. Default: 0. */
+  readonly checkIntervalMs?: number;
+}
+
 /** Consecutive conflicts after which a writer claims priority. */
-const conflictsMax = 2;
+export const conflictsMax = 2;
 /**
  * A claim lasts for this many of its holder's attempts: the others need up to `writesPerCheck`
  * writes to notice it, and then wait for up to half of its TTL.
@@ -75,6 +82,10 @@ interface Contention {
   /** TTL in seconds of the last claim that was seen or requested. */
   claimTtl: number;
   ignoreUntilMs: number;
+  /** When the last periodic check was sent, or else when the key was first written. */
+  checkedMs: number;
+  /** The wait for the claim's release, which concurrent writes share. */
+  release?: Promise<void> | undefined;
   /** The highest Raft term that a check has seen. */
   term?: number;
 }
@@ -85,7 +96,7 @@ export class StarvationGuard {
   readonly #earlyChecks = new Semaphore(earlyChecksMax);
 
   /** Starts a write of `key`, which includes the prefix of any namespace. */
-  begin(client: ClaimClient, key: Key): GuardedWrite {
+  begin(client: ClaimClient, key: Key, options: GuardOptions = {}): GuardedWrite {
     let contention = this.#byKey.get(key);
     if (contention === undefined) {
       if (this.#byKey.size >= keysMax) this.#byKey.clear();
@@ -93,6 +104,7 @@ export class StarvationGuard {
       contention = {
         writes: 0,
         countedSinceMs,
+        checkedMs: countedSinceMs,
         busyMs: 0,
         contendedUntil: 0,
         isClaimed: false,
@@ -101,7 +113,7 @@ export class StarvationGuard {
       };
       this.#byKey.set(key, contention);
     }
-    return new GuardedWrite(client, key, contention, this.#earlyChecks);
+    return new GuardedWrite(client, key, contention, this.#earlyChecks, options);
   }
 }
 
@@ -112,6 +124,7 @@ export class GuardedWrite {
   readonly #contention: Contention;
   readonly #earlyChecks: Semaphore;
   readonly #startedMs: number;
+  readonly #checkIntervalMs: number;
   #conflicts = 0;
   #attemptStartedMs: number;
   /**
@@ -121,13 +134,19 @@ export class GuardedWrite {
   /** Resolves with whether this write holds the claim. */
   #holdsClaim: Promise<boolean> | undefined;
 
-  constructor(client: ClaimClient, key: Key, contention: Contention, earlyChecks: Semaphore) {
+  constructor(client: ClaimClient, key: Key, contention: Contention, earlyChecks: Semaphore, options: GuardOptions) {
     this.#client = client;
     this.#key = key;
     this.#contention = contention;
     this.#earlyChecks = earlyChecks;
-    this.#startedMs = client.clock.nowMs();
+    this.#startedMs = options.startedMs ?? client.clock.nowMs();
+    this.#checkIntervalMs = options.checkIntervalMs ?? 0;
     this.#attemptStartedMs = this.#startedMs;
+  }
+
+  /** Whether {@link yieldToStarving} would wait. */
+  get mustWait(): boolean {
+    return this.#contention.isClaimed && this.#client.clock.nowMs() >= this.#contention.ignoreUntilMs;
   }
 
   /**
@@ -137,10 +156,15 @@ export class GuardedWrite {
     const contention = this.#contention;
     if (this.#client.clock.nowMs() < contention.ignoreUntilMs) return false;
     const { isClaimed } = contention;
-    if (isClaimed) await this.#waitForRelease();
+    if (isClaimed) {
+      contention.release ??= this.#waitForRelease().finally(() => {
+        contention.release = undefined;
+      });
+      await contention.release;
+    }
     contention.writes += 1;
     if (contention.writes <= contention.contendedUntil || this.#isCheckDue()) void this.#check();
-    else if (contention.busyMs >= hotRunMs && this.#earlyChecks.tryAcquire())
+    else if (contention.busyMs >= hotRunMs && this.#mayCheck() && this.#earlyChecks.tryAcquire())
       void this.#check().finally(() => this.#earlyChecks.release());
     return isClaimed;
   }
@@ -152,8 +176,12 @@ export class GuardedWrite {
     this.#attemptStartedMs = nowMs;
     this.#conflicts += 1;
     this.#contention.countedSinceMs = Number.POSITIVE_INFINITY;
-    if (this.#conflicts < conflictsMax) return;
-    const neededTtl = Math.ceil((attemptsPerClaim * this.#attemptMinMs) / 1_000);
+    if (this.#conflicts >= conflictsMax) this.claim(this.#attemptMinMs);
+  }
+
+  /** Requests priority for a writer whose attempts take `attemptMs`. */
+  claim(attemptMs: number): void {
+    const neededTtl = Math.ceil((attemptsPerClaim * attemptMs) / 1_000);
     const claimTtl = Math.min(Math.max(neededTtl, claimTtlMin), claimTtlMax);
     this.#contention.claimTtl = claimTtl;
     // The claim is requested after every conflict: it may have expired, or been released by its
@@ -188,7 +216,15 @@ export class GuardedWrite {
     contention.countedSinceMs = this.#client.clock.nowMs();
     contention.busyMs = 0;
     const isHot = contention.countedSinceMs - countedSinceMs < Math.max(hotRunMs, busyMs / hotShare);
-    return isHot || contention.writes % writesPerColdCheck === 0;
+    return (isHot || contention.writes % writesPerColdCheck === 0) && this.#mayCheck();
+  }
+
+  /** Returns whether the interval between checks has passed, and if so starts the next one. */
+  #mayCheck(): boolean {
+    const nowMs = this.#client.clock.nowMs();
+    if (nowMs - this.#contention.checkedMs < this.#checkIntervalMs) return false;
+    this.#contention.checkedMs = nowMs;
+    return true;
   }
 
   async #waitForRelease(): Promise<void> {

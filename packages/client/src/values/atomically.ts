@@ -52,7 +52,8 @@ type SynchronousResults = { readonly real: unknown } & { readonly [mock: string]
  * Runs `body` as an optimistic transaction and resolves with its result. `body` runs again whenever
  * a key or a range that it read was modified concurrently, so it must have no side effects other
  * than through its argument, an {@link AtomicTransaction}. If it throws, nothing is written. After a
- * conflict, a client runs its transactions on the same key or prefix one at a time.
+ * conflict, a client runs its transactions on the same key or prefix one at a time. One that keeps
+ * losing gets priority over the transactions and updates of other processes too.
  *
  * @example
  * ```ts
@@ -112,8 +113,15 @@ async function runReadOnly<T>(space: Space, { body, prefetch, call, reading }: T
 
 async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promise<T> {
   const { body, isolation, prefetch, call, reading } = run;
-  const { signal } = call;
+  const { signal, timeoutMs = Number.POSITIVE_INFINITY } = call;
+  const deadlineMs = space.clock.nowMs() + timeoutMs;
+  const guard = space.kv.turns.guardTransaction(space);
   let turn: Turn | undefined;
+  let failed: Attempt | undefined;
+  const release = (): void => {
+    turn?.end();
+    guard.end();
+  };
   try {
     for (let known = await fetchSnapshot(space, prefetch, reading); ; ) {
       const attempt = new Attempt(space, { isolation, known, reading });
@@ -122,16 +130,19 @@ async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promi
         known = emptySnapshot;
         continue;
       }
+      await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes, deadlineMs);
       const conflict = await attempt.commit(call);
       if (conflict === undefined) return value.returned;
+      guard.conflict(attempt.causeOf(conflict, failed), attempt.prefixes);
+      failed = attempt;
       known = conflict;
       if (turn !== undefined) continue;
       turn = await space.kv.turns.take(attempt.keys, { clock: space.clock, signal });
       // A callback that hangs must not delay other transactions after its timeout.
-      signal.addEventListener('abort', turn.end);
+      signal.addEventListener('abort', release);
       if (turn.hasWaited) known = await fetchSnapshot(space, [...conflict.pairs.keys()], reading);
     }
   } finally {
-    turn?.end();
+    release();
   }
 }

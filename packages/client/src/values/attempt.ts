@@ -2,6 +2,7 @@
 import { type Key, keyToBytes } from '@quorate/base';
 import { type Compare, type KeyValue, KvError, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
+import type { ConflictCause } from '../calls/guarded-transaction.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
 import { op } from '../kv/txn.ts';
@@ -16,6 +17,7 @@ import {
   type Write,
 } from './atomic.ts';
 import { ReadSet } from './read-set.ts';
+import { SortedKeys } from './sorted-keys.ts';
 import { type Snapshot, snapshotOf, TransactionReader } from './transaction-reader.ts';
 
 /**
@@ -48,8 +50,8 @@ export class Attempt implements TransactionView {
   readonly #reader: TransactionReader;
   readonly #reads: ReadSet;
   readonly #writes = new Map<Key, Write>();
-  /** The prefixes of the ranges that were read. */
-  readonly #prefixes: Key[] = [];
+  readonly #writeOrder = new SortedKeys();
+  readonly #prefixes = new Set<Key>();
   /** True once the callback has returned. */
   #hasReturned = false;
 
@@ -66,10 +68,21 @@ export class Attempt implements TransactionView {
     return new Set([...this.#reads.singleKeys, ...this.#prefixes, ...this.#writes.keys()]);
   }
 
+  get writtenKeys(): Key[] {
+    return [...this.#writes.keys()];
+  }
+
+  /** The prefixes of the ranges that were read. */
+  get prefixes(): Key[] {
+    return [...this.#prefixes];
+  }
+
   /** Runs the callback. Returns its result, or `stale` if the read revision was compacted. */
   async try<T>(body: (atomic: AtomicTransaction) => T | Promise<T>): Promise<{ readonly returned: T } | 'stale'> {
     try {
-      return { returned: await body(atomicOf(this)) };
+      const returned = await body(atomicOf(this));
+      this.#hasReturned = true;
+      return { returned };
     } catch (error) {
       // The callback's own `compacted` errors are not retried.
       if (this.#reader.wasCompacted && isCompacted(error)) return 'stale';
@@ -92,19 +105,19 @@ export class Attempt implements TransactionView {
   }
 
   range(query: RangeQuery): Promise<Pair[]> {
-    this.#prefixes.push(query.prefix);
-    return this.#reads.range({ ...query, writes: new Map(this.#writes) });
+    this.#prefixes.add(query.prefix);
+    return this.#reads.range({ ...query, writes: this.#writesIn(query) });
   }
 
   write(key: Key, write: Write): void {
     // Such a write would be silently lost.
     if (this.#hasReturned) throw new Error('write after the callback of atomically has returned: await each call');
+    if (!this.#writes.has(key)) this.#writeOrder.add(key);
     this.#writes.set(key, write);
   }
 
   /** Commits the writes. Returns undefined on success, or the current read set after a conflict. */
   async commit(call: CallOptions): Promise<Snapshot | undefined> {
-    this.#hasReturned = true;
     const keys = this.#reads.singleKeys;
     if (this.#reads.isEmpty && this.#writes.size === 0) return undefined;
     const ttls = new Set([...this.#writes.values()].flatMap(({ ttl }) => ttl ?? []));
@@ -121,6 +134,26 @@ export class Attempt implements TransactionView {
     return response!.succeeded ? undefined : snapshotOf(keys, response!);
   }
 
+  /** Finds the keys that other writers change, from the result of a failed commit and the attempt before. */
+  causeOf(current: Snapshot, previous: Attempt | undefined): ConflictCause {
+    const cause = this.#reads.changes(current, previous === undefined ? undefined : previous.#reads);
+    if (cause.modified.length > 0 || cause.moved.length > 0) return cause;
+    // That leaves the keys that were written without being read.
+    return { modified: this.writtenKeys.filter((key) => !current.pairs.has(key)), moved: [] };
+  }
+
+  /** Returns the writes that can affect the result of a query, in its order. */
+  #writesIn({ span, reverse, limit }: RangeQuery): Map<Key, Write> {
+    const writes = new Map<Key, Write>();
+    let putCount = 0;
+    for (const key of this.#writeOrder.within(span, reverse)) {
+      const write = this.#writes.get(key)!;
+      writes.set(key, write);
+      if (write.value !== undefined && ++putCount === limit) break;
+    }
+    return writes;
+  }
+
   #send(reads: readonly Key[], leases: ReadonlyMap<number, bigint>, call: CallOptions): Promise<TxnResponse> {
     const success = [...this.#writes.values()].map((write) => opOf(write, leases));
     // On conflict, fetch the read set for the next attempt in the same request.
@@ -133,7 +166,7 @@ export class Attempt implements TransactionView {
 
   #checks(): Compare[] {
     if (this.#isolation === 'readCommitted') return [];
-    return this.#reads.comparisons(this.#isolation === 'serializableSnapshot' ? [...this.#writes.keys()] : []);
+    return this.#reads.comparisons(this.#isolation === 'serializableSnapshot' ? this.writtenKeys : []);
   }
 }
 
@@ -149,7 +182,7 @@ function explainSize(cause: unknown, compareCount: number, writeCount: number): 
   const error = new KvError(hasTooManyOps ? 'tooManyOps' : 'requestTooLarge', { cause });
   error.message =
     `atomically wrote nothing, because the transaction is too large (keys and ranges to check: ${compareCount}, ` +
-    `writes: ${writeCount}); give map a limit or narrower bounds, write less, or raise ` +
+    `writes: ${writeCount}); give map a limit or narrower bounds, ${writeCount === 0 ? 'pass readOnly' : 'write less'}, or raise ` +
     (hasTooManyOps ? 'maxTxnOps (--max-txn-ops)' : 'maxRequestBytes (--max-request-bytes)');
   return error;
 }

@@ -4,14 +4,16 @@
  */
 import { type Key, keyFromBytes, keyToBytes } from '@quorate/base';
 import type { Compare, KeyValue } from '@quorate/proto';
+import type { ConflictCause } from '../calls/guarded-transaction.ts';
 import { zeroKey } from '../common/bytes.ts';
 import { type KeySpan, spanAfter, spanHas, spanThrough } from '../kv/key-span.ts';
 import { compare } from '../kv/txn.ts';
 import type { Pair, RangeQuery as Query } from './atomic.ts';
-import type { TransactionReader } from './transaction-reader.ts';
+import { SortedKeys } from './sorted-keys.ts';
+import type { Snapshot, TransactionReader } from './transaction-reader.ts';
 
 export interface RangeQuery extends Query {
-  /** The transaction's writes so far. A delete has no value. */
+  /** The transaction's earlier writes that can affect the result. A delete has no value. */
   readonly writes: ReadonlyMap<Key, { readonly value: Buffer | undefined }>;
 }
 
@@ -31,6 +33,8 @@ export class ReadSet {
   readonly #reader: TransactionReader;
   /** The version of each key that the callback has seen. An entry never changes. */
   readonly #reads = new Map<Key, KeyValue | undefined>();
+  /** The keys of `#reads` that exist. */
+  readonly #existing = new SortedKeys();
   readonly #ranges: RangeRead[] = [];
   /** Reads of single keys, so that concurrent reads of a key share one request. */
   readonly #fetches = new Map<Key, Promise<KeyValue | undefined>>();
@@ -59,7 +63,7 @@ export class ReadSet {
     this.#fetches.set(key, fetch);
     const kv = await fetch;
     // A concurrent range may have returned another version first.
-    if (!this.#reads.has(key)) this.#reads.set(key, kv);
+    this.#record(key, kv);
     return this.#reads.get(key);
   }
 
@@ -76,15 +80,30 @@ export class ReadSet {
 
   /** Returns the pairs of a range as the transaction sees them, in order. */
   range(query: RangeQuery): Promise<Pair[]> {
-    const { span, reverse, limit } = query;
-    const deletedCount = [...this.#overlay(query).values()].filter((pair) => pair === undefined).length;
+    const { span, reverse, limit, writes } = query;
+    const deletedCount = [...writes.values()].filter(({ value }) => value === undefined).length;
     return this.#reader.range({ span, reverse, pageKeys: limit + deletedCount }, ({ kvs, revision, hasMore }) => {
       if (hasMore && kvs.length < limit) return undefined;
-      // A concurrent read can hide a stored key, so the overlay is rebuilt, and the page may not be enough.
-      const merged = new Map([...kvs.map((kv) => [keyFromBytes(kv.key), kv] as const), ...this.#overlay(query)]);
-      const visibleCount = kvs.filter(({ key }) => merged.get(keyFromBytes(key)) !== undefined).length;
-      return !hasMore || visibleCount >= limit ? this.#recordRange(query, merged, revision) : undefined;
+      const stored = kvs.map((kv) => [keyFromBytes(kv.key), kv] as const);
+      // A concurrent read can hide a stored key, so the page may not be enough.
+      if (hasMore && stored.filter(([key]) => !this.#isHidden(key, writes)).length < limit) return undefined;
+      const unseen = stored.filter(([key]) => !writes.has(key) && !this.#reads.has(key)).map(([, kv]) => kv);
+      return this.#recordRange(query, [...unseen, ...this.#overlay(query)], revision);
     });
+  }
+
+  /**
+   * Returns the keys whose version differs in `current` or in the `previous` attempt. A failed commit
+   * does not return ranges, so only the next attempt reveals what changed in them.
+   */
+  changes(current: Snapshot, previous: ReadSet | undefined): ConflictCause {
+    const modified = new Set<Key>();
+    for (const versions of previous === undefined ? [current.pairs] : [current.pairs, previous.#reads]) {
+      for (const [key, kv] of versions)
+        if (this.#reads.has(key) && this.#reads.get(key)?.modRevision !== kv?.modRevision) modified.add(key);
+    }
+    const moved = previous === undefined ? [] : [...this.#listedWithout(previous), ...previous.#listedWithout(this)];
+    return { modified: [...modified], moved };
   }
 
   /**
@@ -94,30 +113,46 @@ export class ReadSet {
   comparisons(guardedKeys: readonly Key[]): Compare[] {
     if (this.isEmpty) return [];
     const reads = [...this.#reads].map(([key, kv]) => compare.modRevision(keyToBytes(key), '=', kv?.modRevision ?? 0));
-    const unread = guardedKeys.filter((key) => !this.#reads.has(key));
-    const guards = unread.map((key) => compare.modRevision(keyToBytes(key), '<', this.#reader.revision + 1));
+    const unread = new Set(guardedKeys.filter((key) => !this.#reads.has(key)));
+    const guards = [...unread].map((key) => compare.modRevision(keyToBytes(key), '<', this.#reader.revision + 1));
     const spans = this.#ranges.flatMap(({ span, revision, written }) => {
-      const ignored = written.filter((key) => !this.#reads.has(key) && !unread.includes(key));
+      const ignored = written.filter((key) => !this.#reads.has(key) && !unread.has(key));
       return splitAround(span, ignored).map((part) => ({ span: part, revision }));
     });
     return [...reads, ...guards, ...withoutCovered(spans).map(compareSpan)];
   }
 
-  /** Returns the earlier reads and writes in a range, which take precedence over its stored pairs. */
-  #overlay({ span, writes }: RangeQuery): Map<Key, Pair | undefined> {
-    const pairs = new Map<Key, Pair | undefined>(this.#reads);
-    for (const [key, { value }] of writes) pairs.set(key, value && { key: keyToBytes(key), value });
-    return new Map([...pairs].filter(([key]) => spanHas(span, keyToBytes(key))));
+  #record(key: Key, kv: KeyValue | undefined): void {
+    if (this.#reads.has(key)) return;
+    this.#reads.set(key, kv);
+    if (kv !== undefined) this.#existing.add(key);
+  }
+
+  /** Returns the keys that were read in a range, and that `other` did not read. */
+  #listedWithout(other: ReadSet): Key[] {
+    return [...this.#reads.keys()].filter((key) => !this.#fetches.has(key) && !other.#reads.has(key));
+  }
+
+  /** Returns whether the transaction has deleted a key, or has seen that it does not exist. */
+  #isHidden(key: Key, writes: RangeQuery['writes']): boolean {
+    const write = writes.get(key);
+    return write === undefined ? this.#reads.has(key) && this.#reads.get(key) === undefined : write.value === undefined;
+  }
+
+  /** Returns the earlier reads and writes that can be in a result. They take precedence over the stored pairs. */
+  #overlay({ span, reverse, limit, writes }: RangeQuery): Pair[] {
+    const pairs: Pair[] = [];
+    for (const key of this.#existing.within(span, reverse))
+      if (!writes.has(key) && pairs.push(this.#reads.get(key)!) === limit) break;
+    for (const [key, { value }] of writes) if (value !== undefined) pairs.push({ key: keyToBytes(key), value });
+    return pairs;
   }
 
   /** Returns the result of a query, and records what it depends on. */
-  #recordRange(query: RangeQuery, merged: ReadonlyMap<Key, Pair | undefined>, revision: number): Pair[] {
+  #recordRange(query: RangeQuery, candidates: Pair[], revision: number): Pair[] {
     const { reverse, limit, writes } = query;
-    const pairs = [...merged.values()]
-      .filter((pair) => pair !== undefined)
-      .sort((a, b) => (reverse ? b.key.compare(a.key) : a.key.compare(b.key)))
-      .slice(0, limit);
-    for (const pair of pairs) if ('modRevision' in pair) this.#reads.set(keyFromBytes(pair.key), pair);
+    const pairs = candidates.sort((a, b) => (reverse ? b.key.compare(a.key) : a.key.compare(b.key))).slice(0, limit);
+    for (const pair of pairs) if ('modRevision' in pair) this.#record(keyFromBytes(pair.key), pair);
     const span = pairs.length === limit ? spanThrough(query.span, pairs.at(-1)!.key, reverse) : query.span;
     const written = [...writes.keys()].filter((key) => spanHas(span, keyToBytes(key))).sort();
     this.#ranges.push({ span, revision, written });
@@ -137,17 +172,28 @@ function splitAround(span: KeySpan, keys: readonly Key[]): KeySpan[] {
 
 /** Drops redundant spans, so that rereading a range does not use up the transaction's limit. */
 function withoutCovered(spans: readonly GuardedSpan[]): GuardedSpan[] {
-  let kept: GuardedSpan[] = [];
-  for (const next of spans) {
-    if (!kept.some((one) => covers(one, next))) kept = [...kept.filter((one) => !covers(next, one)), next];
+  // In this order, a span comes after all that cover it.
+  const sorted = spans.toSorted(
+    (a, b) => a.span.key.compare(b.span.key) || compareEnds(b.span, a.span) || a.revision - b.revision,
+  );
+  const kept: GuardedSpan[] = [];
+  // The spans that may still cover a later one. If all have the same revision, there is only one.
+  let open: GuardedSpan[] = [];
+  for (const next of sorted) {
+    if (open.some((one) => coversEnd(one, next))) continue;
+    kept.push(next);
+    open = [...open.filter((one) => spanHas(one.span, next.span.key) && !coversEnd(next, one)), next];
   }
   return kept;
 }
 
-function covers({ span: outer, revision }: GuardedSpan, inner: GuardedSpan): boolean {
-  const { key, rangeEnd } = inner.span;
-  if (revision > inner.revision || key.compare(outer.key) < 0) return false;
-  return outer.rangeEnd.equals(zeroKey) || (!rangeEnd.equals(zeroKey) && rangeEnd.compare(outer.rangeEnd) <= 0);
+/** Returns whether `outer` covers `inner`, apart from any keys before its own start. */
+function coversEnd(outer: GuardedSpan, inner: GuardedSpan): boolean {
+  return outer.revision <= inner.revision && compareEnds(outer.span, inner.span) >= 0;
+}
+
+function compareEnds({ rangeEnd: a }: KeySpan, { rangeEnd: b }: KeySpan): number {
+  return Number(a.equals(zeroKey)) - Number(b.equals(zeroKey)) || a.compare(b);
 }
 
 function compareSpan({ span, revision }: GuardedSpan): Compare {

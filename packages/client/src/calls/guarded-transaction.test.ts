@@ -1,0 +1,149 @@
+/** Simulates transactions of clients with unequal latencies, on virtual time. */
+import { sleep } from '@quorate/base';
+import { expect, test } from 'vitest';
+import type { Client } from '../client.ts';
+import { MiniCluster } from '../testing/mini-cluster.ts';
+import type { AtomicTransaction } from '../values/atomic.ts';
+import { atomically } from '../values/atomically.ts';
+
+/** Runs the `n`th operation of a client. */
+type Operation = (client: Client, n: number) => Promise<unknown>;
+
+function clientOf(cluster: MiniCluster, oneWayMs: number): Client {
+  const client = cluster.client();
+  const unary = client.unary.bind(client);
+  client.unary = async (method, request, call) => {
+    await sleep(cluster.clock, oneWayMs);
+    return unary(method, request, call).finally(() => sleep(cluster.clock, oneWayMs));
+  };
+  return client;
+}
+
+async function increment({ json }: AtomicTransaction, keys: readonly string[]): Promise<void> {
+  const counts = await json.getMany<number>(keys);
+  for (const [i, key] of keys.entries()) json.put(key, (counts[i] ?? 0) + 1);
+}
+
+const increments =
+  (...keys: string[]): Operation =>
+  (client) =>
+    atomically(client, (atomic) => increment(atomic, keys));
+const updates =
+  (key: string): Operation =>
+  (client) =>
+    client.json.update<number>(key, (count = 0) => count + 1);
+
+/** Replaces the last entry of `log/`. */
+const rotates =
+  (namespace: string): Operation =>
+  (client) =>
+    atomically(client.namespace(namespace), async ({ json }) => {
+      const prefix = 'log/'.slice(namespace.length);
+      const [last] = await json.map<number>(prefix, { reverse: true, limit: 1 });
+      const next = (last?.[1] ?? 0) + 1;
+      if (last !== undefined) json.delete(last[0]);
+      json.put(prefix + String(next).padStart(6, '0'), next);
+    });
+
+const summarizes: Operation = (client) =>
+  atomically(client, async ({ json }) => json.put('summary', (await json.map('log/')).size));
+
+const insertsBlindly: Operation = (client, n) =>
+  atomically(client, ({ json }) => {
+    json.delete(`log/${n - 1}`);
+    json.put(`log/${n}`, n);
+  });
+
+const overwrites: Operation = (client) =>
+  atomically(client, async ({ json }) => json.put('n', (await json.get('other')) ?? 0));
+
+const manyKeys = Array.from({ length: 20 }, (_, i) => `own/${i}`);
+
+// The bound is in round trips of the slowest client, and the first operation is that of the fastest.
+test.each<[string, number, Operation, Operation]>([
+  ['one key', 40, increments('n'), increments('n')],
+  ['a later key', 40, increments('a', 'n'), increments('b', 'n')],
+  ['a key after many others', 80, increments(...manyKeys, 'n'), increments('n')],
+  ['a key that is written without being read', 40, increments('n'), overwrites],
+  ['an update that wins', 40, updates('n'), increments('b', 'n')],
+  ['an update that loses', 40, increments('a', 'n'), updates('n')],
+  ['one range', 40, rotates(''), rotates('')],
+  ['one range in different namespaces', 40, rotates('lo'), rotates('log/')],
+  ['a range with a key that is updated', 40, updates('log/1'), summarizes],
+  ['a range that the winner does not read', 80, insertsBlindly, summarizes],
+])('no client starves on %s', async (_, roundTripsMax, fast, slow) => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  const roundTripMs = 30;
+  const untilMs = 3 * roundTripsMax * roundTripMs;
+  const writers = [5, 10, 15].map(async (oneWayMs, i) => {
+    const client = clientOf(cluster, oneWayMs);
+    const durationsMs: number[] = [];
+    for (let startMs = 0; startMs < untilMs; startMs = clock.nowMs()) {
+      await (i === 0 ? fast : slow)(client, durationsMs.length);
+      durationsMs.push(clock.nowMs() - startMs);
+    }
+    return Math.max(...durationsMs) / roundTripMs;
+  });
+  expect(Math.max(...(await clock.settle(Promise.all(writers))))).toBeLessThan(roundTripsMax);
+  await clock.run(4 * roundTripMs);
+  expect(cluster.leases.size).toBe(0);
+});
+
+/** Starts a transaction that loses `n` twice, and then runs `third` while it has the claim. */
+function starve(
+  cluster: MiniCluster,
+  client: Client,
+  third: () => Promise<unknown>,
+  timeoutMs?: number,
+): Promise<void> {
+  let runs = 0;
+  const body = async ({ json }: AtomicTransaction): Promise<void> => {
+    await json.get('n');
+    if (++runs <= 2) cluster.put('n', '0');
+    else if (runs === 3) await third();
+  };
+  return atomically(client, body, { timeoutMs });
+}
+
+const hang = (): Promise<never> => new Promise(() => {});
+
+test('an uncontended transaction takes two round trips, even while another key is claimed', async () => {
+  const cluster = new MiniCluster();
+  void starve(cluster, cluster.client(), hang);
+  const client = clientOf(cluster, 5);
+  for (let i = 0; i < 80; i++) await cluster.clock.settle(increments('other')(client, i));
+  expect([cluster.clock.nowMs(), cluster.leases.size]).toEqual([80 * 20, 1]);
+  // One check of the key per 8 writes, and of its directory per 250 ms at most.
+  expect(cluster.network.seen.filter(({ path }) => path.endsWith('TimeToLive')).length).toBeLessThanOrEqual(16);
+});
+
+test('a nested transaction waits once for the claim of the outer one, and then ignores it', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const nested = async (): Promise<void> => {
+    for (let i = 0; i < 20; i++) await increments('n')(client, i);
+  };
+  await cluster.clock.settle(starve(cluster, client, nested));
+  expect([cluster.state, cluster.clock.nowMs()]).toEqual([{ n: '20' }, 1_000]);
+});
+
+test('a transaction waits for a claim for only half of its timeout', async () => {
+  const cluster = new MiniCluster();
+  void starve(cluster, cluster.client(), hang);
+  await cluster.clock.run(0);
+  const client = cluster.client();
+  for (let i = 0; i < 12; i++)
+    await cluster.clock.settle(atomically(client, (atomic) => increment(atomic, ['n']), { timeoutMs: 100 }));
+  expect(cluster.state).toEqual({ n: '12' });
+  expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(50);
+});
+
+test('a transaction whose callback hangs releases its claim at its timeout', async () => {
+  const cluster = new MiniCluster();
+  const outcome = Promise.allSettled([starve(cluster, cluster.client(), hang, 100)]);
+  await cluster.clock.run(99);
+  expect(cluster.leases.size).toBe(1);
+  await cluster.clock.run(2);
+  expect([cluster.leases.size, await outcome]).toMatchObject([0, [{ status: 'rejected' }]]);
+});

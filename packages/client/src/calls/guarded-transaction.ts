@@ -1,0 +1,119 @@
+/**
+ * Applies the starvation guard to a transaction, whose keys are known only once its callback has
+ * run. It chooses the claims that a transaction honors, and those that it makes when it keeps
+ * losing. See docs/internals/atomically.md.
+ */
+import { Deferred, type Key } from '@quorate/base';
+import { type ClaimClient, conflictsMax, type GuardedWrite, type StarvationGuard } from './starvation-guard.ts';
+
+/** What made an attempt fail, as far as the client can tell. */
+export interface ConflictCause {
+  /** Keys that other writers have modified, and may modify again. */
+  readonly modified: readonly Key[];
+  /** Keys that have entered or left the result of a range. */
+  readonly moved: readonly Key[];
+}
+
+/** The conflicts after which the narrower claims have evidently not reached the writer that wins. */
+const conflictsForDirectories = 16;
+/** A commit honors the claims on this many of its keys, of its prefixes and of its directories. */
+const honoredMax = 16;
+/** A transaction claims up to this many keys and prefixes, and as many directories. Each claim is a write. */
+const claimsMax = 4;
+/** Every transaction writes to some directory, so those checks are limited by time too. */
+const directoryCheckMs = 250;
+
+/** One transaction, from its first attempt to its last. Its keys are relative to its namespace. */
+export class GuardedTransaction {
+  readonly #guard: StarvationGuard;
+  readonly #client: ClaimClient;
+  readonly #namespace: Key;
+  readonly #startedMs: number;
+  /** By the name of the claim. */
+  readonly #writes = new Map<Key, GuardedWrite>();
+  readonly #claimed = new Set<Key>();
+  #conflicts = 0;
+  #attemptStartedMs: number;
+  #attemptMinMs = Number.POSITIVE_INFINITY;
+  #hasEnded = false;
+
+  constructor(guard: StarvationGuard, client: ClaimClient, namespace: Key) {
+    this.#guard = guard;
+    this.#client = client;
+    this.#namespace = namespace;
+    this.#startedMs = client.clock.nowMs();
+    this.#attemptStartedMs = this.#startedMs;
+  }
+
+  /**
+   * Waits before a commit while another writer has priority, for at most half the time until
+   * `deadlineMs`. A transaction that is itself starving never waits, so waits cannot form a cycle.
+   */
+  async yieldToStarving(written: readonly Key[], prefixes: readonly Key[], deadlineMs: number): Promise<void> {
+    if (this.#conflicts >= conflictsMax) return;
+    const writes = [
+      ...this.#narrowNames(written, written, prefixes).map((name) => this.#writeOf(name)),
+      ...this.#directoryNames(written).map((name) => this.#writeOf(name, directoryCheckMs)),
+    ];
+    const mustWait = writes.some((write) => write.mustWait);
+    const released = Promise.all(writes.map((write) => write.yieldToStarving()));
+    if (!mustWait) return;
+    const { clock } = this.#client;
+    const late = new Deferred<void>();
+    const waitMaxMs = (deadlineMs - clock.nowMs()) / 2;
+    const timer = Number.isFinite(waitMaxMs) ? clock.after(Math.max(waitMaxMs, 0), () => late.resolve()) : undefined;
+    await Promise.race([released, late.promise]);
+    timer?.cancel();
+  }
+
+  /** Records a failed attempt, which read the ranges under `prefixes`. */
+  conflict({ modified, moved }: ConflictCause, prefixes: readonly Key[]): void {
+    const nowMs = this.#client.clock.nowMs();
+    this.#attemptMinMs = Math.min(this.#attemptMinMs, nowMs - this.#attemptStartedMs);
+    this.#attemptStartedMs = nowMs;
+    if (++this.#conflicts < conflictsMax || this.#hasEnded) return;
+    const changed = [...modified, ...moved];
+    this.#addClaims(this.#narrowNames(modified, changed, prefixes), claimsMax);
+    if (this.#conflicts >= conflictsForDirectories) this.#addClaims(this.#directoryNames(changed), 2 * claimsMax);
+    for (const name of this.#claimed) this.#writeOf(name).claim(this.#attemptMinMs);
+  }
+
+  /** Releases the claims. Later calls do nothing. */
+  end(): void {
+    this.#hasEnded = true;
+    for (const write of this.#writes.values()) write.end();
+    this.#writes.clear();
+  }
+
+  /** Names the prefixes that contain one of `contained`, and then `keys`. A key's name is the one that `update` uses. */
+  #narrowNames(keys: readonly Key[], contained: readonly Key[], prefixes: readonly Key[]): Key[] {
+    const ranges = prefixes.slice(0, honoredMax).filter((prefix) => contained.some((key) => key.startsWith(prefix)));
+    const names = [...ranges.map((prefix) => `${prefix}\0range`), ...keys.slice(0, honoredMax)];
+    return names.map((name) => this.#namespace + name);
+  }
+
+  /** Names the directories of the keys. A directory ends at the last `/` or `:` of the full key. */
+  #directoryNames(keys: readonly Key[]): Key[] {
+    const names = new Set<Key>();
+    for (const key of keys) {
+      const fullKey = this.#namespace + key;
+      const length = Math.max(fullKey.lastIndexOf('/'), fullKey.lastIndexOf(':')) + 1;
+      if (names.add(`${fullKey.slice(0, length)}\0directory`).size === honoredMax) break;
+    }
+    return [...names];
+  }
+
+  /** Keeps earlier claims, because other writers need several writes to notice one. */
+  #addClaims(names: readonly Key[], countMax: number): void {
+    for (const name of names) if (this.#claimed.size < countMax) this.#claimed.add(name);
+  }
+
+  #writeOf(name: Key, checkIntervalMs = 0): GuardedWrite {
+    let write = this.#writes.get(name);
+    if (write === undefined) {
+      write = this.#guard.begin(this.#client, name, { startedMs: this.#startedMs, checkIntervalMs });
+      this.#writes.set(name, write);
+    }
+    return write;
+  }
+}
