@@ -30,3 +30,14 @@ test('addAll() produces the union of two sets', () => {
     }),
   );
 });
+
+test('overlaps a range if and only if an added range shares a key with it', () => {
+  fc.assert(
+    fc.property(fc.array(fc.tuple(key, key), { maxLength: 40, size: 'max' }), key, key, (added, lo, hi) => {
+      fc.pre(lo < hi);
+      const set = new KeyIntervals();
+      for (const [from, to] of added) set.add(from, to);
+      expect(set.overlaps(lo, hi)).toBe(added.some(([from, to]) => from < to && from < hi && lo < to));
+    }),
+  );
+});

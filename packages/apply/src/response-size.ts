@@ -15,6 +15,7 @@ import {
   type TxnRequest,
 } from '@quorate/proto';
 import { compareAll } from './compare.ts';
+import { intervalEndOf, KeyIntervals } from './key-intervals.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
 import { hasFilter } from './range.ts';
 import { partBytes } from './response.ts';
@@ -33,17 +34,13 @@ export function responseSizeOf(view: ReadTxn, request: InternalRaftRequest, byte
   return new SizeCounter(view, bytesMax, true).write(request);
 }
 
-/** The keys [from, end), with `'\0'` for no upper bound. */
-interface Interval {
-  readonly from: Key;
-  readonly end: Key;
-}
-
 /** One is allocated per write, so it uses the `private` keyword instead of # fields. */
 class SizeCounter {
   private bytes = 0;
-  /** The ranges that earlier operations delete. What a later one finds there is unknown. */
-  private deleted: readonly Interval[] = [];
+  /** The ranges that earlier operations of this branch delete. What a later one finds there is unknown. */
+  private deleted: KeyIntervals | undefined = undefined;
+  /** The same for each enclosing branch that has any. */
+  private readonly deletedOutside: KeyIntervals[] = [];
   private readonly view: ReadTxn;
   private readonly bytesMax: number;
   private readonly compares: boolean;
@@ -70,13 +67,16 @@ class SizeCounter {
       return;
     }
     const { bytes, deleted } = this;
+    if (deleted !== undefined) this.deletedOutside.push(deleted);
+    this.deleted = undefined;
     this.branch(success);
     const { bytes: successBytes, deleted: successDeleted } = this;
     this.bytes = bytes;
-    this.deleted = deleted;
+    this.deleted = undefined;
     this.branch(failure);
     this.bytes = this.compares ? Math.min(this.bytes, successBytes) : Math.max(this.bytes, successBytes);
-    if (successDeleted !== deleted) this.deleted = [...successDeleted, ...this.deleted.slice(deleted.length)];
+    if (deleted !== undefined) this.deletedOutside.pop();
+    this.deleted = join(join(deleted, successDeleted), this.deleted);
   }
 
   private branch(ops: readonly RequestOp[]): void {
@@ -96,7 +96,9 @@ class SizeCounter {
   private deleteRange({ key, rangeEnd, prevKv }: DeleteRangeRequest): void {
     const end = rangeEndOf(rangeEnd);
     if (prevKv) this.rows(keyOf(key), end);
-    if (end !== undefined) this.deleted = [...this.deleted, { from: keyOf(key), end }];
+    if (end === undefined) return;
+    this.deleted ??= new KeyIntervals();
+    this.deleted.add(keyOf(key), intervalEndOf(keyOf(key), end));
   }
 
   private range(request: RangeRequest): void {
@@ -112,7 +114,7 @@ class SizeCounter {
     end: Key | undefined,
     { revision = 0, limit = 0, keysOnly }: Partial<RangeRequest> = {},
   ): void {
-    if (revision <= 0 && this.deleted.some((other) => overlap(other, { from, end: end ?? `${from}\0` }))) return;
+    if (revision <= 0 && this.mayBeDeleted(from, intervalEndOf(from, end))) return;
     let count = 0;
     const visit = (keyBytes: number, recordBytes: number): boolean => {
       this.bytes += rowOverheadBytes + (keysOnly ? Math.min(keyBytes + metadataBytes, recordBytes) : recordBytes);
@@ -120,8 +122,14 @@ class SizeCounter {
     };
     this.view.sizes(from, end, visit, revision);
   }
+
+  private mayBeDeleted(from: Key, to: Key): boolean {
+    return this.deleted?.overlaps(from, to) || this.deletedOutside.some((ranges) => ranges.overlaps(from, to));
+  }
 }
 
-function overlap(a: Interval, b: Interval): boolean {
-  return (a.end === '\0' || b.from < a.end) && (b.end === '\0' || a.from < b.end);
+/** Returns the union, for which it may modify `a`. */
+function join(a: KeyIntervals | undefined, b: KeyIntervals | undefined): KeyIntervals | undefined {
+  if (b !== undefined) a?.addAll(b);
+  return a ?? b;
 }

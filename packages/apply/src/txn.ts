@@ -23,6 +23,7 @@ import {
 import type { LeaseLookup, Outcome, ReplicatedStore } from './applier.ts';
 import { hasKnownSort } from './check.ts';
 import { compareAll, compareKeys } from './compare.ts';
+import { intervalEndOf, KeyIntervals } from './key-intervals.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
 import { rangeInSteps, rangeParts } from './range.ts';
 import { ResponseLimit } from './response-limit.ts';
@@ -120,8 +121,9 @@ function* plan(view: ReadTxn, request: TxnRequest): Steps<Plan> {
 class Checks {
   readonly #view: ReadTxn;
   readonly #leases: LeaseLookup;
-  /** Deletes seen so far, in order. */
+  /** The deletes seen so far that are not in `#deleted`, which few transactions need. */
   readonly #deletes: DeleteRangeRequest[] = [];
+  #deleted: KeyIntervals | undefined;
   /** Whether any operation may write. */
   writes = false;
 
@@ -177,12 +179,12 @@ class Checks {
   }
 
   #wasDeleted(key: Key): boolean {
-    return this.#deletes.some((request) => {
-      const from = keyOf(request.key);
-      const end = rangeEndOf(request.rangeEnd);
-      if (end === undefined) return key === from;
-      return key >= from && (end === '\0' || key < end);
-    });
+    for (const { key: start, rangeEnd } of this.#deletes.splice(0)) {
+      const from = keyOf(start);
+      this.#deleted ??= new KeyIntervals();
+      this.#deleted.add(from, intervalEndOf(from, rangeEndOf(rangeEnd)));
+    }
+    return this.#deleted?.covers(key) ?? false;
   }
 }
 

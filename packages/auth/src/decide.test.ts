@@ -153,3 +153,15 @@ test('a readersAndWriters method requires both permissions on the requested keys
     range.access = access;
   }
 });
+
+test('a transaction checks the keys of each lease once, and of every lease', () => {
+  const listed: bigint[] = [];
+  const keysOf = (lease: bigint): Iterable<Key> => {
+    listed.push(lease);
+    return auth.keysOf(lease);
+  };
+  const success = [2n, 2n, 1n, 2n, 3n].map((lease) => RequestOp.create({ requestPut: put({ lease }) }));
+  const request = logged({ txn: TxnRequest.create({ success }) });
+  const denial = decide({ ...auth, keysOf }, { username: 'both', authRevision: revision }, 'propose', request);
+  expect([denial, listed]).toEqual(['permissionDenied', [2n, 1n, 3n]]);
+});

@@ -107,6 +107,8 @@ export function decide<A extends Action>(
 class Decision {
   private readonly auth: AuthView;
   private readonly caller: Caller;
+  /** The leases that passed the check of an earlier put in the transaction. */
+  private attachable: Set<LeaseId> | undefined = undefined;
   private readonly rights: Rights | undefined;
 
   constructor(auth: AuthView, caller: Caller) {
@@ -213,9 +215,17 @@ class Decision {
   private put({ key, lease, prevKv }: PutRequest): KvErrorCode | undefined {
     return (
       this.key('write', key) ??
-      (lease === noLease ? undefined : this.lease('write', lease)) ??
+      (lease === noLease ? undefined : this.attach(lease)) ??
       (prevKv ? this.key('read', key) : undefined)
     );
+  }
+
+  /** Checks each lease once, because a transaction may attach thousands of keys to one that has thousands. */
+  private attach(lease: LeaseId): KvErrorCode | undefined {
+    if (this.attachable?.has(lease)) return undefined;
+    const denial = this.lease('write', lease);
+    if (denial === undefined) this.attachable?.add(lease);
+    return denial;
   }
 
   private deleteRange(request: DeleteRangeRequest): KvErrorCode | undefined {
@@ -250,6 +260,7 @@ class Decision {
 
   /** Checks both branches regardless of which is taken, so that a denial does not leak values. */
   private txn({ compare, success, failure }: TxnRequest): KvErrorCode | undefined {
+    if (success.length + failure.length > 1) this.attachable ??= new Set();
     for (const range of compare) {
       const denial = this.range('read', range);
       if (denial !== undefined) return denial;

@@ -38,7 +38,7 @@ export const auth: readonly Bug[] = [
     {
       id: 'lease-of-others',
       fault: 'A caller can attach a key to a lease without write permission for the other keys of that lease.',
-      from: "(lease === noLease ? undefined : this.lease('write', lease)) ??",
+      from: '(lease === noLease ? undefined : this.attach(lease)) ??',
       to: '',
     },
     {
