@@ -2,7 +2,7 @@
  * Tests locks, elections, transactional memory and mirrors while the leader of three members is
  * killed.
  */
-import { atomically, Client, Election, Mirror, Mutex, RpcError, Session } from 'quorate/client';
+import { type AtomicTransaction, atomically, Client, Election, Mirror, Mutex, RpcError, Session } from 'quorate/client';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { neutralEnvironment, runBytes } from '../../support/cli/byte-command.ts';
 import { leaderOf } from '../../support/cluster/storm.ts';
@@ -240,6 +240,27 @@ describe('compared with etcd', needsEtcd, () => {
         if (seen.length === 1) await (change === 'put' ? space.text.put(key, '') : space.text.delete(key));
       });
       expect(seen).toEqual(expected);
+    });
+
+    test('a slow transaction on a range commits while another client keeps winning', async () => {
+      const [fast, slow] = [spaceOf('fair'), spaceOf('fair')];
+      let isDone = false;
+      const append = async ({ json }: AtomicTransaction): Promise<void> => {
+        const [last = 0] = (await json.map<number>('log/', { reverse: true, limit: 1 })).values();
+        json.put(`log/${String(last + 1).padStart(6, '0')}`, last + 1);
+      };
+      const keepWinning = async (): Promise<void> => {
+        while (!isDone) await atomically(fast, append);
+      };
+      const appendSlowly = async (atomic: AtomicTransaction): Promise<void> => {
+        await append(atomic);
+        // These writes take longer than a transaction of the other client.
+        for (let i = 0; i < 5; i++) await slow.text.put('delay', '');
+      };
+      const slowly = atomically(slow, appendSlowly, { timeoutMs: 30_000 }).finally(() => (isDone = true));
+      await Promise.all([keepWinning(), slowly]);
+      const log = [...(await slow.json.map('log/')).values()];
+      expect(log).toEqual(log.map((_, i) => i + 1));
     });
 
     test('127 keys fit even if they are read twice, and 128 are rejected without a write', async () => {

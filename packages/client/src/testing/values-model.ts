@@ -5,9 +5,18 @@
 import { deepStrictEqual, rejects } from 'node:assert';
 import { testSeed } from '@quorate/base/testing';
 import fc from 'fast-check';
-import { type Bytes, type Client, type Namespace, op, type Values } from '../index.ts';
+import {
+  type AtomicTransaction,
+  atomically,
+  type Bytes,
+  type Client,
+  type Namespace,
+  op,
+  type Space,
+  type Values,
+} from '../index.ts';
 
-type Store = Pick<Namespace, 'kv' | 'text' | 'json' | 'bytes' | 'namespace'>;
+type Store = Space & Pick<Namespace, 'text' | 'json' | 'bytes' | 'namespace'>;
 
 /** A `--max-txn-ops` for the store under test, which many `getMany` calls exceed. */
 export const modelTxnOps = 12;
@@ -30,6 +39,7 @@ const boundChoice = optional(fc.oneof(fc.nat(50), fc.record({ suffix: fragments(
 const step = fc.record({
   method: fc.oneof(
     { weight: 4, arbitrary: fc.constantFrom('scan', 'map', 'pages', 'keys', 'count', 'getMany', 'deletePrefix') },
+    { weight: 1, arbitrary: fc.constantFrom('transaction', 'readOnly') },
     { weight: 1, arbitrary: fc.constantFrom('get', 'put', 'putAll', 'create', 'save', 'update', 'delete', 'touch') },
   ),
   format: fc.constantFrom('text', 'json', 'bytes'),
@@ -163,9 +173,54 @@ class StepCheck {
       }
       case 'deletePrefix':
         return this.#deletePrefix(values);
+      case 'transaction':
+        return this.#transaction(keys.slice(0, 4), fresh);
+      case 'readOnly':
+        return this.#readOnly(keys);
       default:
         return this.#list(method);
     }
+  }
+
+  /** Deletes the first key, writes the second, and reads all of them before and after. */
+  async #transaction(keys: readonly string[], fresh: number): Promise<void> {
+    const { db, stored } = this.#world;
+    const [deleted = 'a', written = 'b'] = keys;
+    const before = keys.map((key) => this.#valueAt(key));
+    stored.delete(this.#base + deleted);
+    stored.set(this.#base + written, fresh);
+    const seen = await atomically(this.#spaceOf(db), async ({ json }) => {
+      const old = await json.getMany(keys.map(argumentOf));
+      json.delete(argumentOf(deleted));
+      json.put(argumentOf(written), fresh);
+      return [...old, ...(await json.getMany(keys.map(argumentOf)))];
+    });
+    const typed = seen.map((value) => (value === undefined ? undefined : this.#typed(value as number)));
+    deepStrictEqual(typed, [...before, ...keys.map((key) => this.#valueAt(key))]);
+  }
+
+  /** Reads more keys than a commit could check, and changes one of them after the first read. */
+  async #readOnly(keys: readonly string[]): Promise<void> {
+    const { prefix, reverse, limit, key: choice } = this.#step;
+    const { db, stored } = this.#world;
+    const numberAt = (key: string): number | undefined => stored.get(this.#base + key);
+    const { bounds, selected } = this.#range();
+    const listed = (reverse ? selected.reverse() : selected).slice(0, limit || undefined);
+    // The other steps cover keys that are not UTF-8.
+    const lists = !listed.some((key) => key.includes('\xff'));
+    const changed = this.#key(choice);
+    const entries = lists ? listed.map((key) => [textOf(key), numberAt(key)]) : [];
+    const expected = [numberAt(changed), keys.map(numberAt), entries];
+    const space = this.#spaceOf(db);
+    const read = async ({ json }: AtomicTransaction): Promise<unknown[]> => {
+      const first = await json.get(argumentOf(changed));
+      await space.json.delete(argumentOf(changed));
+      const map = lists ? await json.map(argumentOf(prefix), { ...bounds, reverse, limit }) : [];
+      return [first, await json.getMany(keys.map(argumentOf)), [...map]];
+    };
+    const prefetch = keys.slice(keys.length / 2).map(argumentOf);
+    deepStrictEqual(await atomically(space, read, { readOnly: true, prefetch }), expected);
+    stored.delete(this.#base + changed);
   }
 
   async #deletePrefix(values: Values<unknown>): Promise<void> {
@@ -228,8 +283,11 @@ class StepCheck {
   }
 
   #valuesOf(root: Store): Values<unknown> {
-    const store = this.#namespaces.reduce<Store>((outer, prefix) => outer.namespace(argumentOf(prefix)), root);
-    return store[this.#step.format] as Values<unknown>;
+    return this.#spaceOf(root)[this.#step.format] as Values<unknown>;
+  }
+
+  #spaceOf(root: Store): Store {
+    return this.#namespaces.reduce<Store>((outer, prefix) => outer.namespace(argumentOf(prefix)), root);
   }
 }
 

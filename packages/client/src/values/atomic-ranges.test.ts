@@ -198,3 +198,29 @@ test('a generic wrapper around atomically keeps its result type and its ranges',
   const size: number = await wrap(atomically)(setup('a').client, async ({ json }) => (await json.map('')).size);
   expect(size).toBe(1);
 });
+
+test('the work for a range does not grow with the reads and writes outside it', async () => {
+  const comparisonsFor = async (count: number): Promise<number> => {
+    const { client } = setup();
+    const spy = vi.spyOn(Buffer.prototype, 'compare');
+    await atomically(client, async ({ json }) => {
+      for (let i = count; i > 0; i--) {
+        await json.map(`${i}/`);
+        json.put(`${i}/key`, i);
+      }
+    });
+    const { length } = spy.mock.calls;
+    spy.mockRestore();
+    return length;
+  };
+  expect(await comparisonsFor(200)).toBeLessThan(6 * (await comparisonsFor(50)));
+});
+
+test('a range lists hundreds of writes that were made in any order', async () => {
+  const keys = Array.from({ length: 600 }, (_, i) => String(1_000 + ((i * 7) % 600)));
+  const listed = await atomically(setup().client, async ({ json }) => {
+    for (const key of keys) json.put(key, 0);
+    return [...(await json.map('', { start: '1100', limit: 3 })).keys()];
+  });
+  expect(listed).toEqual(['1100', '1101', '1102']);
+});

@@ -3,7 +3,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { testScale } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { type Bytes, Client, ClosedError, compare, op } from '../index.ts';
+import { atomically, type Bytes, Client, ClosedError, compare, op } from '../index.ts';
 import { hitCountOf, hitsSeries, scrape, untilHit, withClientPort } from '../testing/cache-hits.ts';
 import { type Handle, type HandleKind, handleKinds, type OpenHandle, openHandle } from '../testing/handles.ts';
 
@@ -58,6 +58,20 @@ describe.each(kinds)('%s', (kind) => {
   });
 
   const repeatedGet = (key: Bytes): Promise<string | undefined> => repeated(kind, () => db.text.get(key));
+
+  test('a read-only transaction that starts with a cached key sees a later write of another key', async () => {
+    await db.text.put('cached', 'old');
+    await repeatedGet('cached');
+    for (const prefetch of [[], ['cached']]) {
+      await other.json.put('later', prefetch.length);
+      const seen = await atomically(db, async ({ text }) => [await text.get('cached'), await text.get('later')], {
+        readOnly: true,
+        prefetch,
+      });
+      expect(seen).toEqual(['old', String(prefetch.length)]);
+    }
+  });
+
   const always = [compare.version('absent', '=', 0)];
   const never = [compare.version('absent', '>', 0)];
 
