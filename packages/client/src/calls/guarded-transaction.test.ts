@@ -122,10 +122,10 @@ test('a nested transaction waits once for the claim of the outer one, and then i
   const cluster = new MiniCluster();
   const client = cluster.client();
   const nested = async (): Promise<void> => {
-    for (let i = 0; i < 20; i++) await increments('n')(client, i);
+    for (let i = 0; i < 20; i++) await increments('n')(client, i).then(() => sleep(cluster.clock, 10));
   };
   await cluster.clock.settle(starve(cluster, client, nested));
-  expect([cluster.state, cluster.clock.nowMs()]).toEqual([{ n: '20' }, 1_000]);
+  expect([cluster.state, cluster.clock.nowMs()]).toEqual([{ n: '20' }, 20 * 10 + 1_000]);
 });
 
 test('a transaction waits for a claim for only half of its timeout', async () => {
@@ -133,10 +133,12 @@ test('a transaction waits for a claim for only half of its timeout', async () =>
   void starve(cluster, cluster.client(), hang);
   await cluster.clock.run(0);
   const client = cluster.client();
-  for (let i = 0; i < 12; i++)
+  for (let i = 0; i < 12; i++) {
+    await cluster.clock.run(10);
     await cluster.clock.settle(atomically(client, (atomic) => increment(atomic, ['n']), { timeoutMs: 100 }));
+  }
   expect(cluster.state).toEqual({ n: '12' });
-  expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(50);
+  expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(12 * 10 + 50);
 });
 
 test('a transaction whose callback hangs releases its claim at its timeout', async () => {

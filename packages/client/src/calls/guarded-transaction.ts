@@ -20,7 +20,8 @@ const conflictsForDirectories = 16;
 const honoredMax = 16;
 /** A transaction claims up to this many keys and prefixes, and as many directories. Each claim is a write. */
 const claimsMax = 4;
-/** Every transaction writes to some directory, so those checks are limited by time too. */
+/** Minimum times between the checks for a claim, which must cost fast uncontended transactions little. */
+const keyCheckMs = 20;
 const directoryCheckMs = 250;
 
 /** One transaction, from its first attempt to its last. Its keys are relative to its namespace. */
@@ -55,9 +56,11 @@ export class GuardedTransaction {
       ...this.#narrowNames(written, written, prefixes).map((name) => this.#writeOf(name)),
       ...this.#directoryNames(written).map((name) => this.#writeOf(name, directoryCheckMs)),
     ];
-    const mustWait = writes.some((write) => write.mustWait);
+    if (!writes.some((write) => write.mustWait)) {
+      for (const write of writes) write.countWrite();
+      return;
+    }
     const released = Promise.all(writes.map((write) => write.yieldToStarving()));
-    if (!mustWait) return;
     const { clock } = this.#client;
     const late = new Deferred<void>();
     const waitMaxMs = (deadlineMs - clock.nowMs()) / 2;
@@ -108,7 +111,7 @@ export class GuardedTransaction {
     for (const name of names) if (this.#claimed.size < countMax) this.#claimed.add(name);
   }
 
-  #writeOf(name: Key, checkIntervalMs = 0): GuardedWrite {
+  #writeOf(name: Key, checkIntervalMs = keyCheckMs): GuardedWrite {
     let write = this.#writes.get(name);
     if (write === undefined) {
       write = this.#guard.begin(this.#client, name, { startedMs: this.#startedMs, checkIntervalMs });

@@ -162,11 +162,18 @@ export class GuardedWrite {
       });
       await contention.release;
     }
+    this.countWrite();
+    return isClaimed;
+  }
+
+  /** Counts a write that does not wait, and checks for a claim in the background if that is due. */
+  countWrite(): void {
+    const contention = this.#contention;
+    if (this.#client.clock.nowMs() < contention.ignoreUntilMs) return;
     contention.writes += 1;
     if (contention.writes <= contention.contendedUntil || this.#isCheckDue()) void this.#check();
     else if (contention.busyMs >= hotRunMs && this.#mayCheck() && this.#earlyChecks.tryAcquire())
       void this.#check().finally(() => this.#earlyChecks.release());
-    return isClaimed;
   }
 
   /** Records a failed attempt. */
