@@ -238,8 +238,8 @@ export class Schedule {
 
   /**
    * Stops starting runs in this process and waits for the current one. If a limit is reached first,
-   * the run's signal is aborted, another process retries the run, and the call rejects. If the run
-   * itself awaits this call, it resolves without waiting for the run.
+   * the run's signal is aborted, another process retries the run, and the call rejects. Inside a
+   * run, do not await it: write `void schedule.close()`.
    *
    * Closing `db` also stops its schedules, but does not wait for their runs. A run that hangs then
    * keeps the process alive until its `attemptTimeoutMs`, unless you call this with `timeoutMs`
@@ -249,7 +249,8 @@ export class Schedule {
     const own = parseOptions('close', limits, shutdownLimitNames);
     this.#stop.abort();
     const closed = this.#close(own);
-    if (!(await this.#participant.isAwaitedByRun(closed))) return closed;
+    closed.catch(() => undefined);
+    if (!(await this.#participant.isAwaitedByRun())) return await this.#participant.waitUntil(closed);
     await this.#ended;
     await this.#participant.registration.close();
   }

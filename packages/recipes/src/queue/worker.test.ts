@@ -1,10 +1,12 @@
-import { describe, expect, test } from 'vitest';
+import { ManualClock } from '@quorate/base/testing';
+import { describe, expect, test, vi } from 'vitest';
 import { Queue } from '../queue.ts';
 import { schedule } from '../scheduler.ts';
+import { AwaitProbe } from '../shared/await-probe.ts';
 import { captureWarnings, QueueCluster } from './testing/queue-cluster.ts';
 
 interface Closable {
-  close(): Promise<void>;
+  close(limits?: { timeoutMs: number }): Promise<void>;
 }
 
 /** Starts one run of a handler, which receives its worker or schedule. */
@@ -24,20 +26,19 @@ const jobsOf = ({ state }: QueueCluster<unknown>): string[] =>
   Object.keys(state).filter((key) => key.includes('/job/'));
 
 describe.each(['worker', 'schedule'])('close of a %s', (kind) => {
-  test.each([0, 5_000])('resolves in a handler that awaits it after %d ms, and the job completes', async (delayMs) => {
+  test('warns if a handler awaits it, and keeps waiting until its timeout', async () => {
     const warnings = captureWarnings();
     const cluster = new QueueCluster<unknown>();
-    let returnCount = 0;
-    const own = await start(kind, cluster, async (own) => {
-      const closing = own.close();
-      if (delayMs > 0) await cluster.sleep(delayMs);
-      await closing;
-      returnCount++;
+    const outcomes: string[] = [];
+    await start(kind, cluster, async (own) => {
+      const closing = own.close({ timeoutMs: 20_000 });
+      await cluster.sleep(5_000);
+      outcomes.push(await closing.then(String, () => 'rejected'));
     });
     await cluster.clock.run(10_000);
-    expect([returnCount, jobsOf(cluster)]).toEqual([1, []]);
-    expect(warnings).toEqual(kind === 'worker' ? [expect.stringContaining('void worker.close()')] : []);
-    await cluster.settle(own.close());
+    expect([outcomes, warnings]).toEqual([[], [expect.stringContaining(`void ${kind}.close()`)]]);
+    await cluster.clock.run(15_000);
+    expect(outcomes).toEqual(['rejected']);
   });
 
   test.each(['outside', 'inside'])('waits quietly for a long handler that does not await it: %s', async (where) => {
@@ -76,4 +77,15 @@ test("a handler that closes another worker waits for that worker's job", async (
   });
   await cluster.clock.run(10_000);
   expect(events).toEqual(['returned', 'closed']);
+});
+
+test('the checks for a handler that awaits close do not keep the process alive', () => {
+  const clock = new ManualClock();
+  const unref = vi.fn();
+  const after = vi.spyOn(clock, 'after').mockReturnValue({ cancel: () => {}, unref });
+  const probe = new AwaitProbe();
+  const never = new Promise<void>(() => {});
+  void probe.run(() => never);
+  void probe.waitFor(never, clock, 'unused');
+  expect([after.mock.calls.length, unref.mock.calls.length]).toEqual([1, 1]);
 });

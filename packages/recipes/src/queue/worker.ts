@@ -10,7 +10,6 @@ import {
   retryDelayMs,
   shutdownLimitNames,
   warn,
-  warnOnce,
   within,
 } from '@quorate/client/internal';
 import { AwaitProbe } from '../shared/await-probe.ts';
@@ -98,20 +97,16 @@ export class Worker<Data> {
    * Stops claiming jobs, and resolves when all handlers have returned. One that has timed out gets
    * ten more seconds, unless `waitForTimedOutHandlers` is set. On timeout or abort, it aborts their
    * signals, requeues their jobs without using up an attempt, and rejects. That cleanup takes at
-   * most one more second. If one of the worker's handlers awaits this call, it warns and resolves
-   * without waiting for any handler, so write `void worker.close()` there.
+   * most one more second. A handler that awaits this call waits for itself, which causes a
+   * warning: write `void worker.close()` there.
    */
   close(limits?: Limits): Promise<void>;
   async close(given: Limits = {}, ...extra: unknown[]): Promise<void> {
     checkArgumentCount('close(options)', extra);
     const limits = parseOptions('close', given, shutdownLimitNames);
     const { db, keys } = this.#context;
-    const closed = this.#close(limits);
-    if (!(await this.#probe.isAwaitingCaller(db.clock, closed))) return closed;
-    warnOnce(
-      `queue ${keys.name}: a handler awaits close() of its own worker, so that call does not wait for running jobs; ` +
-        'write void worker.close() there',
-    );
+    const warning = `queue ${keys.name}: a handler awaits close() of its own worker, which waits for that handler; write void worker.close() there`;
+    await this.#probe.waitFor(this.#close(limits), db.clock, warning);
   }
 
   /** Calls {@link close}, for `await using`. */

@@ -100,9 +100,16 @@ export class Participant implements GroupMember {
     await this.#worker?.close(limits);
   }
 
-  /** Resolves with true if a run of this participant awaits the caller, which then must not wait for `closed`. */
-  async isAwaitedByRun(closed: Promise<void>): Promise<boolean> {
-    return await this.#probe.isAwaitingCaller(this.#context.db.clock, closed);
+  /** Resolves with true if a run of this participant awaits the caller, which then must not wait for it. */
+  async isAwaitedByRun(): Promise<boolean> {
+    return await this.#probe.isAwaitingCaller(this.#context.db.clock);
+  }
+
+  /** Waits for `closed`, and warns if a run begins to await the caller. */
+  async waitUntil(closed: Promise<void>): Promise<void> {
+    const warning =
+      'a run awaits close() of its own schedule, which waits for that run; write void schedule.close() there';
+    await this.#probe.waitFor(closed, this.#context.db.clock, warning);
   }
 
   async #reconcile(signal: AbortSignal): Promise<void> {

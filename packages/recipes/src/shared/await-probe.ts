@@ -3,11 +3,12 @@
  * trace. `AsyncLocalStorage` would also match calls that the callback starts without awaiting them,
  * and it slows down every promise of the process before Node.js 24.
  */
-import { type Clock, nextTurn, sleep } from '@quorate/base';
+import { type Clock, Deferred, nextTurn } from '@quorate/base';
+import { warnOnce } from '@quorate/client/internal';
 
 /** The name of one probe's frames while it reads a trace. No other function has it at that time. */
 const markedName = 'quorateAwaitProbe';
-/** Interval of the checks for a callback that begins to wait later. */
+/** Interval of the checks during a wait. */
 const recheckMs = 1_000;
 
 export class AwaitProbe {
@@ -24,21 +25,40 @@ export class AwaitProbe {
   };
 
   /**
-   * Resolves with true if a callback of {@link run} awaits the caller before `work` settles, and
-   * otherwise with false. It misses one that waits through a promise that other code awaits too.
+   * Resolves with true if a callback of {@link run} awaits the caller. It misses one that does so
+   * only later, or through a promise that other code awaits too.
    */
-  async isAwaitingCaller(clock: Clock, work: Promise<unknown>): Promise<boolean> {
-    const settled = new AbortController();
-    const stop = (): void => settled.abort();
-    work.then(stop, stop);
+  async isAwaitingCaller(clock: Clock): Promise<boolean> {
     if (this.#runningCount === 0) return false;
     // The callers appear in the trace only after they have begun to wait.
     await nextTurn(clock);
-    while (!settled.signal.aborted && this.#runningCount > 0) {
-      if (this.#isInTrace()) return true;
-      await sleep(clock, recheckMs, settled.signal);
+    return this.#isInTrace();
+  }
+
+  /**
+   * Waits for `work`, and emits `warning` if a callback awaits the caller in the meantime. That does not
+   * prove a deadlock, because the wait may have a timeout.
+   */
+  async waitFor(work: Promise<void>, clock: Clock, warning: string): Promise<void> {
+    let isSettled = false;
+    let pause = new Deferred<void>();
+    const onSettled = (): void => {
+      isSettled = true;
+      pause.resolve();
+    };
+    work.then(onSettled, onSettled);
+    while (!isSettled && this.#runningCount > 0) {
+      pause = new Deferred();
+      const timer = clock.after(recheckMs, () => pause.resolve());
+      // A callback that never returns must not keep the process alive.
+      timer.unref?.();
+      await pause.promise;
+      timer.cancel();
+      if (isSettled || !this.#isInTrace()) continue;
+      warnOnce(warning);
+      break;
     }
-    return false;
+    return work;
   }
 
   #isInTrace(): boolean {
