@@ -65,9 +65,9 @@ describe('compareAndSet', () => {
 describe('endSessionsOf after a regeneration that keeps the id', () => {
   test.each([
     ['bob', 0],
-    [undefined, 0],
+    [undefined, 1],
     ['ada', 1],
-  ])("ends ada's session only if it is still hers, with the user %s", async (user, count) => {
+  ])("ends ada's session unless it has another user, with the user %s", async (user, count) => {
     const { store, get, set, compareAndSet } = setUp();
     await set('id', sessionOf('a', { user: 'ada' }));
     await compareAndSet('id', 'a', sessionOf('b', { user }));
@@ -75,6 +75,15 @@ describe('endSessionsOf after a regeneration that keeps the id', () => {
     await expect(compareAndSet('id', 'a', sessionOf('a', { user: 'ada' }))).rejects.toMatchObject(missing);
     expect(await get('id')).toEqual(count === 0 ? sessionOf('b', { user }) : undefined);
     expect(await store.endSessionsOf('bob')).toBe(Number(user === 'bob'));
+  });
+
+  test('spares the next user after a logout that only removed the first one from the session', async () => {
+    const { store, set, compareAndSet } = setUp();
+    await set('id', sessionOf('a', { user: 'ada' }));
+    await compareAndSet('id', 'a', sessionOf('a'));
+    await compareAndSet('id', 'a', sessionOf('b'));
+    await compareAndSet('id', 'b', sessionOf('b', { user: 'bob' }));
+    expect([await store.endSessionsOf('ada'), await store.endSessionsOf('bob')]).toEqual([0, 1]);
   });
 
   test('supports a userOf that calls a method of the session', async () => {

@@ -4,7 +4,7 @@
  * | key | value |
  * |---|---|
  * | `session/ID` | the session as JSON with its deadline, or the tombstone `null` after a logout |
- * | `session-user/USER/ID` | empty, or `ended` after `endSessionsOf`; expires with the session, and is deleted when that is regenerated for another user |
+ * | `session-user/USER/ID` | the session's generation if it has one, or `ended` after `endSessionsOf`; expires with the session |
  *
  * A request that started before a logout may store its session afterwards. Every write therefore
  * checks for the tombstone and for `ended`. Earlier releases read the tombstone as no session.
@@ -157,13 +157,14 @@ export class SessionRecords {
     const userKey = this.#userKeyOf(id, session);
     // The request may keep changing its session while the lease is granted.
     const text = JSON.stringify(session);
+    const indexed = generationOf(session, '');
     // Comparing the value of a missing key is false, so the write goes into the failure branch.
     const isDestroyed = [compare.value(key, '=', tombstone)];
     await this.#txn(key, write.leaseTtl, false, (lease) => {
       const put = op.put(key, withDeadline(text, write.deadlineMs, lease), { lease });
       if (userKey === undefined) return { compare: isDestroyed, failure: [put] };
       const isEnded = [compare.value(userKey, '=', ended)];
-      const puts = [put, op.put(userKey, '', { lease })];
+      const puts = [put, op.put(userKey, indexed, { lease })];
       return { compare: isDestroyed, failure: [op.txn({ compare: isEnded, failure: puts })] };
     });
     this.#recordWrite(id, write);
@@ -174,9 +175,10 @@ export class SessionRecords {
     const { ttl, leaseTtl, deadlineMs } = this.#writeOf(session);
     const [key, text, expiryMs] = [prefix + id, withGenerationFirst(session), expiryMsOf(session)];
     const userKey = this.#userKeyOf(id, session);
+    const indexed = generationOf(session, '');
     const puts = (lease: bigint): RequestOp[] => [
       op.put(key, withDeadline(text, deadlineMs, lease), { lease }),
-      ...(userKey === undefined ? [] : [op.put(userKey, '', { lease })]),
+      ...(userKey === undefined ? [] : [op.put(userKey, indexed, { lease })]),
     ];
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const stored = await this.#read(id);
@@ -191,16 +193,9 @@ export class SessionRecords {
         expiryMsOf(fields) === expiryMs
           ? keepingExpiry(stored, text, guards)
           : { compare: guards, success: [op.delete(key)] };
-      // A regenerated session is a new one under the old id, so it leaves the index of its former user.
-      const formerKey =
-        generationOf(session, id) === generation ? undefined : this.#storedUserKeyOf(id, fields, session);
-      const deletes = formerKey === undefined || formerKey === userKey ? [] : [op.delete(formerKey)];
       const isWritten =
         ttl > 0
-          ? await this.#txn(key, leaseTtl, true, (lease) => ({
-              compare: guards,
-              success: [...puts(lease), ...deletes],
-            }))
+          ? await this.#txn(key, leaseTtl, true, (lease) => ({ compare: guards, success: puts(lease) }))
           : (await this.#db.kv.txn(pastDue(), this.#call)).succeeded;
       if (isWritten) return true;
     }
@@ -218,6 +213,7 @@ export class SessionRecords {
     if (write.ttl <= 0) return (maxAge ?? 1) > 0 ? undefined : this.delete(id);
     if (isRedundant(write, this.#lastWrites.get(id))) return;
     const userKey = this.#userKeyOf(id, session);
+    const indexed = generationOf(session, '');
     const cookie: unknown = JSON.parse(JSON.stringify(session.cookie));
     const stored = await this.#read(id);
     if (stored === undefined) return;
@@ -234,7 +230,7 @@ export class SessionRecords {
           compare: [compare.modRevision(stored.key, '=', current.modRevision)],
           success: [
             op.put(stored.key, withDeadline(json, write.deadlineMs, lease), { lease }),
-            ...(userKey === undefined ? [] : [op.put(userKey, '', { lease })]),
+            ...(userKey === undefined ? [] : [op.put(userKey, indexed, { lease })]),
           ],
         };
         if ((await this.#db.kv.txn(request, this.#call)).succeeded) {
@@ -282,6 +278,7 @@ export class SessionRecords {
         const key = prefix + userKey.slice(userKeys.length);
         // A separate read, because the cluster would store a `prevKv` for the retries of the write.
         const { kvs } = await this.#db.kv.get(key, undefined, valuesOnly(call));
+        if (kvs.some((stored) => this.#wasPassedOn(stored, state, userKey))) return;
         const deleteSession = op.txn({ compare: [compare.value(key, '!=', tombstone)], success: [op.delete(key)] });
         const success = [deleteSession, op.put(userKey, ended, { ignoreLease: true })];
         const { responses } = await this.#db.kv.txn({ compare: [compare.version(userKey, '>', 0)], success }, call);
@@ -365,16 +362,18 @@ export class SessionRecords {
     return user === '' ? undefined : userKeyPrefix(user) + id;
   }
 
-  /**
-   * Returns the index key for the stored fields of `session`. Returns undefined if `userOf` needs
-   * something that JSON has lost.
-   */
-  #storedUserKeyOf(id: string, fields: WithCookie, session: WithCookie): string | undefined {
+  /** Whether a session was regenerated since `userKey` recorded its `generation`, and now has another user. */
+  #wasPassedOn(stored: KeyValue, generation: string, userKey: string): boolean {
+    if (generation === '' || !this.#isLive(stored)) return false;
     try {
-      // `userOf` may call the session's methods, such as `get`.
-      return this.#userKeyOf(id, Object.setPrototypeOf({ ...fields }, Object.getPrototypeOf(session)));
+      const fields = sessionOf(stored);
+      if (generationOf(fields, generation) === generation) return false;
+      // `userOf` may read the session through its method `get`, which JSON has lost.
+      const session: WithCookie = Object.setPrototypeOf(fields, { get: (name: string) => Reflect.get(fields, name) });
+      return (this.#userKeyOf(stored.key.toString().slice(prefix.length), session) ?? userKey) !== userKey;
     } catch {
-      return undefined;
+      // If the user is unknown, ending the session is the safe choice.
+      return false;
     }
   }
 
