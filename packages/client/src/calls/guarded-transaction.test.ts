@@ -141,6 +141,45 @@ test('a transaction waits for a claim for only half of its timeout', async () =>
   expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(12 * 10 + 50);
 });
 
+test('an update waits for a claim for only half of its timeout', async () => {
+  const cluster = new MiniCluster();
+  void starve(cluster, cluster.client(), hang);
+  await cluster.clock.run(0);
+  const { json } = cluster.client();
+  for (let i = 0; i < 12; i++) {
+    await cluster.clock.run(10);
+    await cluster.clock.settle(json.update<number>('n', (count = 0) => count + 1, { timeoutMs: 100 }));
+  }
+  expect(cluster.state).toEqual({ n: '12' });
+  expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(12 * 10 + 50);
+});
+
+test('a transaction that loses to plain puts does not delay the other keys of its directory', async () => {
+  const cluster = new MiniCluster();
+  let runs = 0;
+  void atomically(cluster.client(), async ({ json }) => {
+    await json.get('p/hot');
+    if (++runs > 20) await hang();
+    cluster.put('p/hot', '0');
+  });
+  await cluster.clock.run(0);
+  const client = clientOf(cluster, 5);
+  for (let i = 0; i < 80; i++) await cluster.clock.settle(increments('p/other')(client, i));
+  expect([runs, cluster.clock.nowMs()]).toEqual([21, 80 * 20]);
+});
+
+test('a transaction claims every key that it keeps losing', async () => {
+  const cluster = new MiniCluster();
+  let runs = 0;
+  void atomically(cluster.client(), async ({ json }) => {
+    await json.getMany(manyKeys);
+    if (++runs > 8) await hang();
+    for (const key of manyKeys) cluster.put(key, '0');
+  });
+  await cluster.clock.run(0);
+  expect(cluster.leases.size).toBe(manyKeys.length);
+});
+
 test('a transaction whose callback hangs releases its claim at its timeout', async () => {
   const cluster = new MiniCluster();
   const outcome = Promise.allSettled([starve(cluster, cluster.client(), hang, 100)]);

@@ -3,7 +3,7 @@
  * run. It chooses the claims that a transaction honors, and those that it makes when it keeps
  * losing. See docs/internals/atomically.md.
  */
-import { Deferred, type Key } from '@quorate/base';
+import type { Key } from '@quorate/base';
 import { type ClaimClient, conflictsMax, type GuardedWrite, type StarvationGuard } from './starvation-guard.ts';
 
 /** What made an attempt fail, as far as the client can tell. */
@@ -18,8 +18,9 @@ export interface ConflictCause {
 const conflictsForDirectories = 16;
 /** A commit honors the claims on this many of its keys, of its prefixes and of its directories. */
 const honoredMax = 16;
-/** A transaction claims up to this many keys and prefixes, and as many directories. Each claim is a write. */
-const claimsMax = 4;
+/** Each conflict lets a transaction add this many claims, up to the maximum. Each claim is a write. */
+const claimsPerConflict = 4;
+const claimsMax = 128;
 /** Minimum times between the checks for a claim, which must cost fast uncontended transactions little. */
 const keyCheckMs = 20;
 const directoryCheckMs = 250;
@@ -52,21 +53,18 @@ export class GuardedTransaction {
    */
   async yieldToStarving(written: readonly Key[], prefixes: readonly Key[], deadlineMs: number): Promise<void> {
     if (this.#conflicts >= conflictsMax) return;
+    const directories = this.#directoryNames(written, 'directory');
+    if (written.length > honoredMax) directories.push(...this.#directoryNames(written, 'large'));
     const writes = [
       ...this.#narrowNames(written, written, prefixes).map((name) => this.#writeOf(name)),
-      ...this.#directoryNames(written).map((name) => this.#writeOf(name, directoryCheckMs)),
+      ...directories.map((name) => this.#writeOf(name, directoryCheckMs)),
     ];
     if (!writes.some((write) => write.mustWait)) {
       for (const write of writes) write.countWrite();
       return;
     }
-    const released = Promise.all(writes.map((write) => write.yieldToStarving()));
-    const { clock } = this.#client;
-    const late = new Deferred<void>();
-    const waitMaxMs = (deadlineMs - clock.nowMs()) / 2;
-    const timer = Number.isFinite(waitMaxMs) ? clock.after(Math.max(waitMaxMs, 0), () => late.resolve()) : undefined;
-    await Promise.race([released, late.promise]);
-    timer?.cancel();
+    const timeoutMs = deadlineMs - this.#client.clock.nowMs();
+    await Promise.all(writes.map((write) => write.yieldToStarving(timeoutMs)));
   }
 
   /** Records a failed attempt, which read the ranges under `prefixes`. */
@@ -75,9 +73,13 @@ export class GuardedTransaction {
     this.#attemptMinMs = Math.min(this.#attemptMinMs, nowMs - this.#attemptStartedMs);
     this.#attemptStartedMs = nowMs;
     if (++this.#conflicts < conflictsMax || this.#hasEnded) return;
-    const changed = [...modified, ...moved];
-    this.#addClaims(this.#narrowNames(modified, changed, prefixes), claimsMax);
-    if (this.#conflicts >= conflictsForDirectories) this.#addClaims(this.#directoryNames(changed), 2 * claimsMax);
+    const unclaimed = modified.filter((key) => !this.#claimed.has(this.#namespace + key));
+    this.#addClaims(this.#narrowNames(unclaimed, [...modified, ...moved], prefixes));
+    if (this.#conflicts >= conflictsForDirectories) {
+      this.#addClaims(this.#directoryNames([...unclaimed, ...moved], 'directory'));
+      // Only a plain write or a large commit misses the claim on its key, so the other commits need not wait.
+      this.#addClaims(this.#directoryNames(modified, 'large'));
+    }
     for (const name of this.#claimed) this.#writeOf(name).claim(this.#attemptMinMs);
   }
 
@@ -96,18 +98,19 @@ export class GuardedTransaction {
   }
 
   /** Names the directories of the keys. A directory ends at the last `/` or `:` of the full key. */
-  #directoryNames(keys: readonly Key[]): Key[] {
+  #directoryNames(keys: readonly Key[], kind: 'directory' | 'large'): Key[] {
     const names = new Set<Key>();
     for (const key of keys) {
       const fullKey = this.#namespace + key;
       const length = Math.max(fullKey.lastIndexOf('/'), fullKey.lastIndexOf(':')) + 1;
-      if (names.add(`${fullKey.slice(0, length)}\0directory`).size === honoredMax) break;
+      if (names.add(`${fullKey.slice(0, length)}\0${kind}`).size === honoredMax) break;
     }
     return [...names];
   }
 
   /** Keeps earlier claims, because other writers need several writes to notice one. */
-  #addClaims(names: readonly Key[], countMax: number): void {
+  #addClaims(names: readonly Key[]): void {
+    const countMax = Math.min(this.#claimed.size + claimsPerConflict, claimsMax);
     for (const name of names) if (this.#claimed.size < countMax) this.#claimed.add(name);
   }
 

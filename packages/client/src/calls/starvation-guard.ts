@@ -11,7 +11,7 @@
  * attempts. All waits derive from that TTL, so the guard works at any latency.
  */
 import { createHash } from 'node:crypto';
-import { type Clock, type Key, keyToBytes, sleep } from '@quorate/base';
+import { type Clock, Deferred, type Key, keyToBytes, sleep } from '@quorate/base';
 import type { LeaseTimeToLiveResponse } from '@quorate/proto';
 import { Semaphore } from '../common/semaphore.ts';
 import { within } from '../common/time-limits.ts';
@@ -150,9 +150,10 @@ export class GuardedWrite {
   }
 
   /**
-   * Waits before the first attempt while another writer has priority. Returns whether it waited.
+   * Waits before the first attempt while another writer has priority, for at most half of the
+   * caller's `timeoutMs`. Returns whether it waited.
    */
-  async yieldToStarving(): Promise<boolean> {
+  async yieldToStarving(timeoutMs: number = Number.POSITIVE_INFINITY): Promise<boolean> {
     const contention = this.#contention;
     if (this.#client.clock.nowMs() < contention.ignoreUntilMs) return false;
     const { isClaimed } = contention;
@@ -160,7 +161,13 @@ export class GuardedWrite {
       contention.release ??= this.#waitForRelease().finally(() => {
         contention.release = undefined;
       });
-      await contention.release;
+      const late = new Deferred<void>();
+      const { clock } = this.#client;
+      const timer = Number.isFinite(timeoutMs)
+        ? clock.after(Math.max(timeoutMs / 2, 0), () => late.resolve())
+        : undefined;
+      await Promise.race([contention.release, late.promise]);
+      timer?.cancel();
     }
     this.countWrite();
     return isClaimed;
@@ -223,7 +230,9 @@ export class GuardedWrite {
     contention.countedSinceMs = this.#client.clock.nowMs();
     contention.busyMs = 0;
     const isHot = contention.countedSinceMs - countedSinceMs < Math.max(hotRunMs, busyMs / hotShare);
-    return (isHot || contention.writes % writesPerColdCheck === 0) && this.#mayCheck();
+    // An interval already limits the cost of the checks.
+    if (this.#checkIntervalMs > 0) return this.#mayCheck();
+    return isHot || contention.writes % writesPerColdCheck === 0;
   }
 
   /** Returns whether the interval between checks has passed, and if so starts the next one. */

@@ -136,27 +136,34 @@ const ttlNames: OptionTable<CallOptions & Pick<AtomicPutOptions, 'ttl'>> = { ...
 const mapNames: OptionTable<AtomicMapOptions> = { ...boundNames, reverse: 'flag', after: true, limit: 'number' };
 
 export function atomicOf(view: TransactionView): AtomicTransaction {
-  return {
-    json: valuesOf(view, jsonCodec),
-    text: valuesOf(view, textCodec),
+  const bytes = (): Atomic => atomic;
+  const atomic: AtomicTransaction = {
+    json: valuesOf(view, jsonCodec, bytes),
+    text: valuesOf(view, textCodec, bytes),
     get: async (key) => view.get(keyOf(key)),
     revision: async (key) => (await view.stored(keyOf(key)))?.modRevision ?? 0,
     put: (key, value, options) => put(view, key, value, options),
-    delete: (key) => remove(view, key),
+    delete: (key) => view.write(keyOf(key), { op: op.delete(key), value: undefined }),
   };
+  return atomic;
 }
 
 export function keyOf(key: Bytes): Key {
   return keyFromBytes(toBuffer(key));
 }
 
-function valuesOf<Base>(view: TransactionView, codec: ValueCodec<Base>): AtomicTransactionValues<Base> {
+/** Single keys go through the methods of `bytes`, so that a spy on those sees them. */
+function valuesOf<Base>(
+  view: TransactionView,
+  codec: ValueCodec<Base>,
+  bytes: () => Atomic,
+): AtomicTransactionValues<Base> {
   const decode = <Value>(key: Key, value: Buffer | undefined): Value | undefined =>
     value && (readValue(codec, { key: keyToBytes(key), value }) as unknown as Value);
   return {
     get: async <Value extends Base>(given: Bytes) => {
       const key = keyOf(given);
-      return decode<Value>(key, await view.get(key));
+      return decode<Value>(key, await bytes().get(given));
     },
     getMany: async <Value extends Base>(given: Iterable<Bytes>) => {
       const keys = parseKeys(given).map((key) => keyFromBytes(key));
@@ -168,8 +175,8 @@ function valuesOf<Base>(view: TransactionView, codec: ValueCodec<Base>): AtomicT
       for (const pair of pairs) found.set(uniqueKey(pair.key, found), readValue(codec, pair) as Value);
       return found;
     },
-    put: (key, value, options) => put(view, key, codec.encode(value), options),
-    delete: (key) => remove(view, key),
+    put: (key, value, options) => bytes().put(key, codec.encode(value), options),
+    delete: (key) => bytes().delete(key),
   };
 }
 
@@ -186,8 +193,4 @@ function put(view: TransactionView, key: Bytes, value: Bytes, options: AtomicPut
     throw new TypeError('ttl creates its own lease: omit lease and ignoreLease');
   const request = op.put(key, value, rest);
   view.write(keyOf(key), { op: request, ttl, value: request.requestPut!.value });
-}
-
-function remove(view: TransactionView, key: Bytes): void {
-  view.write(keyOf(key), { op: op.delete(key), value: undefined });
 }

@@ -206,7 +206,7 @@ export class ValueUpdates<Base> {
     const guard = this.#space.kv.turns.guard(this.#space, batch.key);
     refill(batch);
     try {
-      const hasWaited = await guard.yieldToStarving();
+      const hasWaited = await guard.yieldToStarving(shortestTimeoutMs(batch.changes));
       if (hasWaited) refill(batch);
       for (let current = hasWaited ? undefined : known; ; ) {
         const call = longestTimeout(batch.changes);
@@ -349,6 +349,13 @@ function refill<Base>(batch: Batch<Base>): boolean {
   const added = queue.updates.splice(0, end < 0 ? queue.updates.length : end);
   batch.changes = changes.concat(added);
   return added.length > 0;
+}
+
+function shortestTimeoutMs(updates: readonly Pick<Limits, 'timeoutMs'>[]): number {
+  return updates.reduce(
+    (shortest, { timeoutMs = shortest }) => Math.min(shortest, timeoutMs),
+    Number.POSITIVE_INFINITY,
+  );
 }
 
 function stateOf([kv]: readonly KeyValue[]): KeyState {

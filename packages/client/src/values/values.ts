@@ -267,8 +267,8 @@ export class Values<Base> {
    * To keep the process closest to the leader from winning every race, an update that loses twice
    * in a row claims priority. Other processes then delay their updates of that key until it has
    * succeeded, or for as long as eight of its attempts take, a limit that is always between 1 and
-   * 60 seconds. A claim needs no extra permission, and works on etcd. `put` and `atomically` ignore
-   * claims, so they can starve an update.
+   * 60 seconds. A claim needs no extra permission, and works on etcd. `atomically` honors it
+   * too, but `put` does not, and so can starve an update.
    *
    * @example
    * ```ts
