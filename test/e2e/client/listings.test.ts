@@ -19,12 +19,13 @@ describe.each(etcdsToCompare())('etcd $version', needsEtcd, (installation) => {
     etcd?.stop();
   });
 
-  test('the client receives no page above 16 MiB', async () => {
+  test('a scan receives no page above 16 MiB', async () => {
     const keys = Array.from({ length: 60 }, (_, i) => `large/${100 + i}`);
     await client.bytes.putAll(keys.map((key) => [key, Buffer.alloc(valueBytes)]));
     const get = vi.spyOn(client.kv, 'get');
-    expect([...(await client.bytes.map('large/', { reverse: true })).keys()]).toEqual(keys.toReversed());
-    expect((await client.bytes.pages('large/', { limit: 58 }).next()).value?.size).toBe(58);
+    const scanned: string[] = [];
+    for await (const [key] of client.bytes.scan('large/', { reverse: true })) scanned.push(key);
+    expect(scanned).toEqual(keys.toReversed());
     const pageSizes = get.mock.settledResults.map(({ value }) => value?.kvs?.length ?? 0);
     get.mockRestore();
     expect(Math.max(...pageSizes) * valueBytes).toBeLessThan(16 * 2 ** 20);

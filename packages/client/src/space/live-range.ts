@@ -40,7 +40,7 @@ export class LiveRange extends RangeFollower {
     const span = end === undefined ? spanOf(prefix) : { key: prefix, rangeEnd: end };
     const gone = new Set(this.#revisions.keys());
     let first: ResponseHeader | undefined;
-    const paging = { span, revision: 0, pageKeys: defaultPageKeys, boundsBytes: true };
+    const paging = { span, revision: 0, pageKeys: defaultPageKeys };
     for await (const { kvs, header } of pagesOf(this.#space, paging, call)) {
       if (first === undefined && this.detectReplacedStore(header))
         for (const key of this.#revisions.keys()) this.#revisions.set(key, 0);

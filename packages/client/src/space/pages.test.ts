@@ -30,7 +30,7 @@ test.for([
   expect([(await client.text.map('k/')).size, get.mock.calls.length]).toEqual([count, requests]);
 });
 
-test('only listings without an explicit pageKeys accept shorter pages', async () => {
+test('only a scan without an explicit pageKeys accepts shorter pages', async () => {
   const { cluster, client } = setUp(numbered(2));
   await client.text.map('k/');
   await client.text.scan('k/', { timeoutMs: 1_000 }).next();
@@ -38,7 +38,7 @@ test('only listings without an explicit pageKeys accept shorter pages', async ()
   await client.text.map('k/', { pageKeys: 5 });
   await client.kv.get('k/', { prefix: true, limit: 5 });
   const marked = cluster.network.seen.map(({ attempt }) => boundedPageHeader in attempt.metadata);
-  expect(marked).toEqual([true, true, true, false, false]);
+  expect(marked).toEqual([false, true, false, false, false]);
 });
 
 test.for([1_000, 0, Number.POSITIVE_INFINITY])('pages of %d keys shrink for large values', async (pageKeys) => {

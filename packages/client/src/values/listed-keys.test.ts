@@ -31,7 +31,7 @@ test.for([
       await expect(text.map('k/', { reverse })).rejects.toThrow(collision);
       await expect(text.map('k/', { reverse, pageKeys: 1 })).rejects.toThrow(collision);
       await expect(all(text.pages('k/', { reverse }))).rejects.toThrow(collision);
-      await expect(all(text.pages('k/', { reverse, limit: 1 }))).rejects.toThrow(collision);
+      expect(await all(text.pages('k/', { reverse, limit: 1 }))).toHaveLength(3);
     }
     for (const options of [{}, { readOnly: true }] as const)
       await expect(atomically(client, (atomic) => atomic.text.map('k/'), options)).rejects.toThrow(collision);

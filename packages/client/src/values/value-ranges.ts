@@ -10,7 +10,7 @@ import { boundNames, type KeyBounds, parseLimit, spanOf } from '../kv/key-span.t
 import type { MirrorOptions } from '../space/mirror.ts';
 import { defaultPageKeys, PageCursor, type PageOptions, pagesOf } from '../space/pages.ts';
 import type { Space } from '../space/space.ts';
-import { listedKey, mayCollide, uniqueKey } from './listed-keys.ts';
+import { listedKey, uniqueKey } from './listed-keys.ts';
 import { readValue, type ValueCodec } from './value-codec.ts';
 
 /** Options of {@link Values.scan}, {@link Values.map} and {@link Values.keys}. */
@@ -83,8 +83,6 @@ const boundedCallNames: OptionTable<CountOptions & DeletePrefixOptions> = { ...c
 
 /** Stands for a value that was reported to `onInvalid`. */
 const skipped = Symbol('skipped');
-/** How many keys of earlier pages are remembered to detect a collision. */
-const ambiguousKeysMax = 100_000;
 
 export function parseListing(what: 'scan' | 'keys', prefix: Bytes, given: ScanOptionsInit): Listing {
   const options = parseStrictOptions(what, given, scanNames);
@@ -102,7 +100,8 @@ export async function readMap<Value>(
   listing: Listing,
 ): Promise<Map<string, Value>> {
   const found = new Map<string, Value>();
-  const cursor = new PageCursor(space, listing, listing.call);
+  // The result holds every value anyway, and each further request could find its revision compacted.
+  const cursor = new PageCursor(space, { ...listing, boundsBytes: false }, listing.call);
   try {
     for (let page: Promise<RangeResponse> | undefined = cursor.next(); page !== undefined; ) {
       const { kvs } = await page;
@@ -154,16 +153,11 @@ export async function* scanPages<Value>(
 ): AsyncGenerator<Map<string, Value>, void, undefined> {
   let page = new Map<string, Value>();
   let last: Buffer | undefined;
-  const ambiguous = new Set<string>();
-  const taken = { has: (text: string) => page.has(text) || ambiguous.has(text) };
-  for await (const kvs of resumablePages(space, { ...listing, boundsBytes: true }, () => last)) {
+  for await (const kvs of resumablePages(space, listing, () => last)) {
     for (const kv of kvs) {
       const value = listedValue(codec, kv, listing);
       if (value === skipped) continue;
-      const text = uniqueKey(kv.key, taken);
-      if (ambiguous.size === ambiguousKeysMax) ambiguous.clear();
-      if (mayCollide(text)) ambiguous.add(text);
-      page.set(text, value);
+      page.set(uniqueKey(kv.key, page), value);
       if (page.size < listing.pageKeys) continue;
       yield page;
       page = new Map();

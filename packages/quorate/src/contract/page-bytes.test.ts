@@ -1,4 +1,4 @@
-/** On every kind of handle, a member ends the page of a listing early if its values are large. */
+/** On every kind of handle, a member ends the page of a scan early if its values are large. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { handleKinds, openHandle } from '../testing/handles.ts';
 
@@ -14,16 +14,17 @@ test.each(kinds)('%s: a page is bounded in bytes, even after small values', asyn
   await db.bytes.putAll(keys.map((key, i) => [key, Buffer.alloc(i < 10 ? 1 : valueBytes)]));
   const get = vi.spyOn(db.kv, 'get');
 
-  expect([...(await db.bytes.map('k/', { reverse: true, requireLeader: true })).keys()]).toEqual(keys.toReversed());
-  expect((await db.bytes.scan('k/').next()).value?.[0]).toBe(keys[0]);
-  const followed = await db.bytes.follow('k/');
-  followed.close();
-  expect(followed.size).toBe(keys.length);
+  const scanned: string[] = [];
+  for await (const [key] of db.bytes.scan('k/', { reverse: true, requireLeader: true })) scanned.push(key);
+  expect(scanned).toEqual(keys.toReversed());
+  const scan = db.bytes.scan('k/');
+  expect((await scan.next()).value?.[0]).toBe(keys[0]);
+  await scan.return();
 
   const pageSizes = get.mock.settledResults.map(({ value }) => value?.kvs?.length ?? 0);
   expect(get.mock.settledResults.filter(({ type }) => type === 'rejected')).toEqual([]);
   expect(Math.max(...pageSizes)).toBeLessThanOrEqual(10 + (12 * 2 ** 20) / valueBytes + 1);
   get.mockClear();
-  await db.bytes.map('k/', { pageKeys: 1_000, limit: 45 });
+  await db.bytes.map('k/', { limit: 45 });
   expect(get).toHaveBeenCalledOnce();
 });

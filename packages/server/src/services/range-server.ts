@@ -47,8 +47,17 @@ export interface RangeServerOptions {
 const listThreadsFreeBytesMin = 400_000_000;
 /** Keys whose size is looked up in one turn, which takes about 0.2 ms. */
 const measuredKeysMax = 2_000;
+/** Under a memory limit, the largest bounded page that an embedded caller gets in one response. */
+const wholePageBytesMax = 64 * 1024 * 1024;
 /** Time budget per turn for a read-only transaction. */
 const txnSliceMs = 4;
+
+interface ListPlan {
+  /** The size of the rows, if they must be read as a whole list. */
+  readonly wholeBytes?: number;
+  /** Whether the response ends once it has the size of a page. */
+  readonly endsEarly?: boolean;
+}
 
 export class RangeServer {
   readonly #options: RangeServerOptions;
@@ -113,13 +122,14 @@ export class RangeServer {
     const reserved = reply instanceof ReservedReply ? reply : undefined;
     reserved?.expectPieces();
     const reader = new RangeReader(read.view, request, reserved?.bytesMax);
-    const wholeBytes = reserved && (yield* this.#reserve(read, request, reserved));
+    const plan = reserved && (yield* this.#reserve(read, request, reserved));
+    const { wholeBytes, endsEarly = false } = plan ?? { endsEarly: isBoundedPage(read.call) };
     const startedMs = clock.nowMs();
     yield* reader.count();
     const head = reader.head(headers.prefix());
     const response =
       wholeBytes === undefined
-        ? yield* this.#readSlices(read, reader, head, reserved)
+        ? yield* this.#readSlices(read, reader, head, reserved, endsEarly)
         : [yield* readWholeList(reader, head, wholeBytes)];
     if (!Array.isArray(response)) {
       reply.encoded(response);
@@ -131,26 +141,25 @@ export class RangeServer {
     expensive.record({ request, client: read.call?.peer, keys: reader.keyCount, bytes, tookMs });
   }
 
-  /**
-   * Measures the response in the index, and reserves its memory. Returns the size of its rows if they
-   * must be read as a whole list.
-   */
+  /** Measures the response in the index, and reserves its memory. */
   *#reserve(
     { view, call }: SlicedRead,
     request: RangeRequest,
     reserved: ReservedReply<RangeResponse>,
-  ): ReadSteps<number | undefined> {
+  ): ReadSteps<ListPlan> {
     const memory = reserved.memory.account.isEmbedded ? this.#scarceMemory : undefined;
     const bytesMax = Math.max(reserved.bytesMax, memory?.idleResponseBytesMax ?? 0);
     const rowBytes = yield* measureRange(view, request, measuredKeysMax, bytesMax);
+    // Embedded callers take turns for whole pages. With partial ones, all of them would hold results at the same time.
+    const pageBytesMax = reserved.memory.account.isEmbedded ? Math.min(bytesMax, wholePageBytesMax) : pageTargetBytes;
     // A page that will end early reserves its slices as it reads them.
-    if (rowBytes > pageTargetBytes && isBoundedPage(call)) return undefined;
+    if (rowBytes > pageBytesMax && isBoundedPage(call)) return { endsEarly: true };
     const isWhole = memory !== undefined && rowBytes > sliceLimits.sizeBytesMax;
     if (isWhole) reserved.bytesMax = bytesMax;
     reserved.reserve(rowBytes, 'final');
-    if (!isWhole) return undefined;
+    if (!isWhole) return { endsEarly: !reserved.memory.account.isEmbedded && isBoundedPage(call) };
     yield* waitForFreeMemory(memory, this.#options.clock, rowBytes);
-    return rowBytes;
+    return { wholeBytes: rowBytes };
   }
 
   /** Returns the response: one buffer if one slice has all its rows, and otherwise its pieces. */
@@ -159,6 +168,7 @@ export class RangeServer {
     reader: RangeReader,
     head: Buffer,
     reserved: ReservedReply<RangeResponse> | undefined,
+    endsEarly: boolean,
   ): ReadSteps<Buffer | Buffer[]> {
     const threads = this.#scarceMemory === undefined ? this.#options.listThreads : undefined;
     const pieces = [head];
@@ -176,8 +186,7 @@ export class RangeServer {
         reserved?.reserve(bytes + reader.sorterBytes, 'growing');
       }
       if (reader.isDone) return [...pieces, reader.tail()];
-      const endsEarly = bytes >= pageTargetBytes && reader.rest !== undefined && isBoundedPage(read.call);
-      if (endsEarly) return [...pieces, reader.earlyTail()];
+      if (endsEarly && bytes >= pageTargetBytes && reader.rest !== undefined) return [...pieces, reader.earlyTail()];
     }
   }
 
