@@ -51,6 +51,7 @@ const orderedValues = {
   'kv.value.equals(one.value!) === (result === CompareCompareResult.EQUAL)':
     '[[0], [1], [-1], [-1, 1]][result]!.includes(Buffer.compare(kv.value, one.value!))',
 };
+const socketServer = { 'socket.listen([], ': "socket.listen((await import('@quorate/rpc')).serveH2, [], " };
 const spaceAdvice = { 'out of space: delete keys': 'out of space: defragment it, delete keys' };
 const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease' };
 
@@ -136,7 +137,7 @@ export const releases: readonly Release[] = [
       ...testsIn('test', 'e2e/client-docs:41 e2e/recipe-calls:9 standard-schema:7'),
     },
     omitted: ['keeps only the strings of a trace context'],
-    renamed: { ...publicValues, ...ttlMessage, ...memberStartup, ...orderedValues },
+    renamed: { ...publicValues, ...ttlMessage, ...memberStartup, ...orderedValues, ...socketServer },
     exceptions: [
       {
         test: 'follow reports a parse function that returns a promise, without an unhandled rejection',
@@ -181,7 +182,7 @@ export const releases: readonly Release[] = [
       'keeps only the strings of a trace context',
       'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: { ...ttlMessage, ...oneClockReading, ...orderedValues, ...spaceAdvice },
+    renamed: { ...ttlMessage, ...oneClockReading, ...orderedValues, ...spaceAdvice, ...socketServer },
     exceptions: [
       {
         test: 'add leaves a reserve for workers, unless the backlog is small',
