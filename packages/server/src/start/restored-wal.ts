@@ -16,7 +16,7 @@ export async function refuseOldWal(dataDisk: Disk, runtime: Runtime): Promise<vo
   if (!(await hasUnusedRestoredWal(dataDisk, runtime).catch(() => false))) return;
   throw new StartError(
     'the data directory was restored with its own write-ahead log, but --wal-dir has another one, whose writes would be ' +
-      'replayed; move the contents of --wal-dir elsewhere, and then move the files in the wal directory of --data-dir there',
+      'replayed; move the contents of --wal-dir elsewhere, and then move the files in the wal directory of --data-dir into --wal-dir',
   );
 }
 
