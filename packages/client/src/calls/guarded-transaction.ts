@@ -47,12 +47,13 @@ export class GuardedTransaction {
     this.#attemptStartedMs = this.#startedMs;
   }
 
-  /**
-   * Waits before a commit while another writer has priority, for at most half the time until
-   * `deadlineMs`. A transaction that is itself starving never waits, so waits cannot form a cycle.
-   */
+  /** Returns whether the next commit must call {@link yieldToStarving}. One that is itself starving never waits, so waits cannot form a cycle. */
+  mayHaveToYield(): boolean {
+    return this.#conflicts < conflictsMax && this.#guard.commits.takes(this.#client.clock.nowMs());
+  }
+
+  /** Waits before a commit while another writer has priority, for at most half the time until `deadlineMs`. */
   async yieldToStarving(written: readonly Key[], prefixes: readonly Key[], deadlineMs: number): Promise<void> {
-    if (this.#conflicts >= conflictsMax) return;
     const directories = this.#directoryNames(written, 'directory');
     if (written.length > honoredMax) directories.push(...this.#directoryNames(written, 'large'));
     const writes = [
@@ -63,8 +64,9 @@ export class GuardedTransaction {
       for (const write of writes) write.countWrite();
       return;
     }
-    const timeoutMs = deadlineMs - this.#client.clock.nowMs();
-    await Promise.all(writes.map((write) => write.yieldToStarving(timeoutMs)));
+    const nowMs = this.#client.clock.nowMs();
+    this.#guard.commits.recordContention(nowMs);
+    await Promise.all(writes.map((write) => write.yieldToStarving(deadlineMs - nowMs)));
   }
 
   /** Records a failed attempt, which read the ranges under `prefixes`. */
@@ -72,6 +74,7 @@ export class GuardedTransaction {
     const nowMs = this.#client.clock.nowMs();
     this.#attemptMinMs = Math.min(this.#attemptMinMs, nowMs - this.#attemptStartedMs);
     this.#attemptStartedMs = nowMs;
+    this.#guard.commits.recordContention(nowMs);
     if (++this.#conflicts < conflictsMax || this.#hasEnded) return;
     const unclaimed = modified.filter((key) => !this.#claimed.has(this.#namespace + key));
     this.#addClaims(this.#narrowNames(unclaimed, [...modified, ...moved], prefixes));

@@ -16,6 +16,7 @@ import type { LeaseTimeToLiveResponse } from '@quorate/proto';
 import { Semaphore } from '../common/semaphore.ts';
 import { within } from '../common/time-limits.ts';
 import type { CallOptions } from './call-options.ts';
+import { CommitSampler } from './commit-sampler.ts';
 
 /** The part of a client that claims need. */
 export interface ClaimClient {
@@ -92,6 +93,7 @@ interface Contention {
 
 /** Tracks the keys that one client writes with compare-and-swap. */
 export class StarvationGuard {
+  readonly commits: CommitSampler = new CommitSampler();
   readonly #byKey = new Map<Key, Contention>();
   readonly #earlyChecks = new Semaphore(earlyChecksMax);
 

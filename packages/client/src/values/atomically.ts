@@ -130,7 +130,7 @@ async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promi
         known = emptySnapshot;
         continue;
       }
-      await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes, deadlineMs);
+      if (guard.mayHaveToYield()) await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes, deadlineMs);
       const conflict = await attempt.commit(call);
       if (conflict === undefined) return value.returned;
       guard.conflict(attempt.causeOf(conflict, failed), attempt.prefixes);
