@@ -50,6 +50,15 @@ test('connections take turns, and none times out while the disk makes progress',
   expect(outcomes.join('')).toMatch(/^(bca){2}[abc]{3}$/);
 });
 
+test('a new write does not take the budget ahead of a connection whose turn it is', async () => {
+  const { clock, disk, outcomes, put } = backloggedQueues();
+  for (const connection of 'ab') put(connection);
+  disk.isBacklogged = false;
+  put('a');
+  await clock.run(100);
+  expect(outcomes).toEqual(['b']);
+});
+
 test('all writes time out during a lasting backlog, including one that waits for memory', async () => {
   const memory = {
     ignores: () => false,

@@ -30,7 +30,8 @@ export class DiskBacklog {
 
   /** Returns whether `waiter` has to wait. If so, it is resumed after a short delay, and must then ask again. */
   holds(waiter: DiskWaiter): boolean {
-    if (!this.#disk.isBacklogged) return false;
+    // A write that arrives just after a measurement must not overtake the waiters.
+    if (!this.#disk.isBacklogged && this.#waiters.size === 0) return false;
     this.#disk.check();
     this.#waiters.add(waiter);
     if (this.#sinceMs !== undefined) return true;
