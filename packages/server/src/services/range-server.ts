@@ -47,8 +47,6 @@ export interface RangeServerOptions {
 const listThreadsFreeBytesMin = 400_000_000;
 /** Keys whose size is looked up in one turn, which takes about 0.2 ms. */
 const measuredKeysMax = 2_000;
-/** Under a memory limit, the largest bounded page that an embedded caller gets in one response. */
-const wholePageBytesMax = 64 * 1024 * 1024;
 /** Time budget per turn for a read-only transaction. */
 const txnSliceMs = 4;
 
@@ -151,7 +149,7 @@ export class RangeServer {
     const bytesMax = Math.max(reserved.bytesMax, memory?.idleResponseBytesMax ?? 0);
     const rowBytes = yield* measureRange(view, request, measuredKeysMax, bytesMax);
     // Embedded callers take turns for whole pages. With partial ones, all of them would hold results at the same time.
-    const pageBytesMax = reserved.memory.account.isEmbedded ? Math.min(bytesMax, wholePageBytesMax) : pageTargetBytes;
+    const pageBytesMax = reserved.memory.account.isEmbedded ? bytesMax : pageTargetBytes;
     // A page that will end early reserves its slices as it reads them.
     if (rowBytes > pageBytesMax && isBoundedPage(call)) return { endsEarly: true };
     const isWhole = memory !== undefined && rowBytes > sliceLimits.sizeBytesMax;
