@@ -86,6 +86,13 @@ describe('endSessionsOf after a regeneration that keeps the id', () => {
     expect([await store.endSessionsOf('ada'), await store.endSessionsOf('bob')]).toEqual([0, 1]);
   });
 
+  test('ends an anonymous session even if userOf turns its missing user into text', async () => {
+    const { store, set, compareAndSet } = setUp(({ user }) => String(user));
+    await set('id', sessionOf('a', { user: 'ada' }));
+    await compareAndSet('id', 'a', sessionOf('b'));
+    expect(await store.endSessionsOf('ada')).toBe(1);
+  });
+
   test('supports a userOf that calls a method of the session', async () => {
     const { store, set, compareAndSet } = setUp((session) => session.get('user'));
     const methods = {

@@ -365,15 +365,25 @@ export class SessionRecords {
   /** Whether a session was regenerated since `userKey` recorded its `generation`, and now has another user. */
   #wasPassedOn(stored: KeyValue, generation: string, userKey: string): boolean {
     if (generation === '' || !this.#isLive(stored)) return false;
+    const id = stored.key.toString().slice(prefix.length);
     try {
       const fields = sessionOf(stored);
       if (generationOf(fields, generation) === generation) return false;
-      // `userOf` may read the session through its method `get`, which JSON has lost.
-      const session: WithCookie = Object.setPrototypeOf(fields, { get: (name: string) => Reflect.get(fields, name) });
-      return (this.#userKeyOf(stored.key.toString().slice(prefix.length), session) ?? userKey) !== userKey;
+      // `userOf` may turn a missing user into text.
+      const anonymousKey = this.#storedUserKeyOf(id, { cookie: fields.cookie });
+      return ![undefined, anonymousKey, userKey].includes(this.#storedUserKeyOf(id, fields));
     } catch {
-      // If the user is unknown, ending the session is the safe choice.
+      // Ending a session that cannot be parsed is the safe choice.
       return false;
+    }
+  }
+
+  /** Returns undefined if `userOf` fails on the stored fields. It can use the method `get`, which JSON has lost. */
+  #storedUserKeyOf(id: string, fields: WithCookie): string | undefined {
+    try {
+      return this.#userKeyOf(id, Object.setPrototypeOf(fields, { get: (name: string) => Reflect.get(fields, name) }));
+    } catch {
+      return undefined;
     }
   }
 
