@@ -168,7 +168,7 @@ test('a transaction that loses to plain puts does not delay the other keys of it
   expect([runs, cluster.clock.nowMs()]).toEqual([21, 80 * 20]);
 });
 
-test('a transaction claims every key that it keeps losing', async () => {
+test('a transaction claims every key that it keeps losing, with one request for each', async () => {
   const cluster = new MiniCluster();
   let runs = 0;
   void atomically(cluster.client(), async ({ json }) => {
@@ -177,7 +177,8 @@ test('a transaction claims every key that it keeps losing', async () => {
     for (const key of manyKeys) cluster.put(key, '0');
   });
   await cluster.clock.run(0);
-  expect(cluster.leases.size).toBe(manyKeys.length);
+  const grants = cluster.network.seen.filter(({ path }) => path.endsWith('LeaseGrant'));
+  expect([cluster.leases.size, grants.length]).toEqual([manyKeys.length, manyKeys.length]);
 });
 
 test('a transaction whose callback hangs releases its claim at its timeout', async () => {

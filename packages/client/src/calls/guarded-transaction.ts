@@ -18,8 +18,7 @@ export interface ConflictCause {
 const conflictsForDirectories = 16;
 /** A commit honors the claims on this many of its keys, of its prefixes and of its directories. */
 const honoredMax = 16;
-/** Each conflict lets a transaction add this many claims, up to the maximum. Each claim is a write. */
-const claimsPerConflict = 4;
+/** A transaction makes up to this many claims. Each is a write. */
 const claimsMax = 128;
 /** Minimum times between the checks for a claim, which must cost fast uncontended transactions little. */
 const keyCheckMs = 20;
@@ -57,7 +56,7 @@ export class GuardedTransaction {
     const directories = this.#directoryNames(written, 'directory');
     if (written.length > honoredMax) directories.push(...this.#directoryNames(written, 'large'));
     const writes = [
-      ...this.#narrowNames(written, written, prefixes).map((name) => this.#writeOf(name)),
+      ...this.#narrowNames(written.slice(0, honoredMax), written, prefixes).map((name) => this.#writeOf(name)),
       ...directories.map((name) => this.#writeOf(name, directoryCheckMs)),
     ];
     if (!writes.some((write) => write.mustWait)) {
@@ -83,7 +82,7 @@ export class GuardedTransaction {
       // Only a plain write or a large commit misses the claim on its key, so the other commits need not wait.
       this.#addClaims(this.#directoryNames(modified, 'large'));
     }
-    for (const name of this.#claimed) this.#writeOf(name).claim(this.#attemptMinMs);
+    for (const name of this.#claimed) this.#writeOf(name).ensureClaim(this.#attemptMinMs);
   }
 
   /** Releases the claims. Later calls do nothing. */
@@ -96,7 +95,7 @@ export class GuardedTransaction {
   /** Names the prefixes that contain one of `contained`, and then `keys`. A key's name is the one that `update` uses. */
   #narrowNames(keys: readonly Key[], contained: readonly Key[], prefixes: readonly Key[]): Key[] {
     const ranges = prefixes.slice(0, honoredMax).filter((prefix) => contained.some((key) => key.startsWith(prefix)));
-    const names = [...ranges.map((prefix) => `${prefix}\0range`), ...keys.slice(0, honoredMax)];
+    const names = [...ranges.map((prefix) => `${prefix}\0range`), ...keys];
     return names.map((name) => this.#namespace + name);
   }
 
@@ -113,8 +112,7 @@ export class GuardedTransaction {
 
   /** Keeps earlier claims, because other writers need several writes to notice one. */
   #addClaims(names: readonly Key[]): void {
-    const countMax = Math.min(this.#claimed.size + claimsPerConflict, claimsMax);
-    for (const name of names) if (this.#claimed.size < countMax) this.#claimed.add(name);
+    for (const name of names) if (this.#claimed.size < claimsMax) this.#claimed.add(name);
   }
 
   #writeOf(name: Key, checkIntervalMs = keyCheckMs): GuardedWrite {

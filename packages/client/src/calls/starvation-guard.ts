@@ -135,6 +135,8 @@ export class GuardedWrite {
   #attemptMinMs = Number.POSITIVE_INFINITY;
   /** Resolves with whether this write holds the claim. */
   #holdsClaim: Promise<boolean> | undefined;
+  /** When the claim that was last granted expires. Infinite while a request is in flight. */
+  #claimedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(client: ClaimClient, key: Key, contention: Contention, earlyChecks: Semaphore, options: GuardOptions) {
     this.#client = client;
@@ -192,11 +194,16 @@ export class GuardedWrite {
     this.#attemptStartedMs = nowMs;
     this.#conflicts += 1;
     this.#contention.countedSinceMs = Number.POSITIVE_INFINITY;
-    if (this.#conflicts >= conflictsMax) this.claim(this.#attemptMinMs);
+    if (this.#conflicts >= conflictsMax) this.#claim(this.#attemptMinMs);
+  }
+
+  /** Requests priority unless this write has it already. Each request is a write, and a transaction can have many claims. */
+  ensureClaim(attemptMs: number): void {
+    if (this.#client.clock.nowMs() >= this.#claimedUntilMs) this.#claim(attemptMs);
   }
 
   /** Requests priority for a writer whose attempts take `attemptMs`. */
-  claim(attemptMs: number): void {
+  #claim(attemptMs: number): void {
     const neededTtl = Math.ceil((attemptsPerClaim * attemptMs) / 1_000);
     const claimTtl = Math.min(Math.max(neededTtl, claimTtlMin), claimTtlMax);
     this.#contention.claimTtl = claimTtl;
@@ -206,6 +213,11 @@ export class GuardedWrite {
       () => true,
       () => false,
     );
+    const expiryMs = this.#client.clock.nowMs() + claimTtl * 1_000;
+    this.#claimedUntilMs = Number.POSITIVE_INFINITY;
+    void granted.then((isGranted) => {
+      this.#claimedUntilMs = isGranted ? expiryMs : Number.NEGATIVE_INFINITY;
+    });
     this.#holdsClaim = Promise.all([this.#holdsClaim, granted]).then((results) => results.includes(true));
   }
 
