@@ -8,6 +8,7 @@ import type { Attempt } from '../transport/channel.ts';
 import { boundedPageHeader } from '../transport/page-size.ts';
 import type { CallOptions } from './call-options.ts';
 import type { Credentials } from './login.ts';
+import { metadataMarker } from './marked-metadata.ts';
 
 /** A symbol, so that the mark is not an option that applications can set. */
 const mark: unique symbol = Symbol('bounded page');
@@ -16,8 +17,6 @@ type MarkedOptions = CallOptions & { readonly [mark]?: true };
 
 /** The marked form of a call without options, which needs no parsing. */
 export const onlyPageMark: CallOptions = { [mark]: true } as MarkedOptions;
-/** Transports cache their encoded headers by the identity of the metadata. */
-const markedCredentials = new WeakMap<Credentials, Attempt['metadata']>();
 
 /** Returns parsed call options with the mark. */
 export function boundedPage(call: CallOptions): CallOptions {
@@ -31,11 +30,5 @@ export function isBoundedPage(call: MarkedOptions | null): boolean {
 }
 
 /** Returns the metadata of a marked call. */
-export function withBoundedPageHeader(credentials: Credentials): Attempt['metadata'] {
-  let metadata = markedCredentials.get(credentials);
-  if (metadata === undefined) {
-    metadata = { ...credentials, [boundedPageHeader]: 'true' };
-    markedCredentials.set(credentials, metadata);
-  }
-  return metadata;
-}
+export const withBoundedPageHeader: (credentials: Credentials) => Attempt['metadata'] =
+  metadataMarker(boundedPageHeader);

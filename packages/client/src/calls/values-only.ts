@@ -6,6 +6,7 @@ import { noOptions } from '../common/check-options.ts';
 import type { Attempt } from '../transport/channel.ts';
 import type { CallOptions } from './call-options.ts';
 import type { Credentials } from './login.ts';
+import { metadataMarker } from './marked-metadata.ts';
 
 /** The request metadata that carries the mark, with the value `true`. */
 export const valuesOnlyHeader = 'quorate-values-only';
@@ -18,8 +19,6 @@ type Mark = 'kept' | 'decoded';
 type MarkedOptions = CallOptions & { readonly [mark]?: Mark };
 
 const onlyMark: Readonly<Record<Mark, MarkedOptions>> = { kept: { [mark]: 'kept' }, decoded: { [mark]: 'decoded' } };
-/** Transports cache their encoded headers by the identity of the metadata. */
-const markedCredentials = new WeakMap<Credentials, Attempt['metadata']>();
 
 /** Returns parsed call options with the mark. */
 export function valuesOnly(call: CallOptions = noOptions, bytes: Mark = 'kept'): CallOptions {
@@ -39,11 +38,4 @@ export function markOf(call: MarkedOptions | null): Mark | undefined {
 }
 
 /** Returns the metadata of a marked call. */
-export function withValuesOnlyHeader(credentials: Credentials): Attempt['metadata'] {
-  let metadata = markedCredentials.get(credentials);
-  if (metadata === undefined) {
-    metadata = { ...credentials, [valuesOnlyHeader]: 'true' };
-    markedCredentials.set(credentials, metadata);
-  }
-  return metadata;
-}
+export const withValuesOnlyHeader: (credentials: Credentials) => Attempt['metadata'] = metadataMarker(valuesOnlyHeader);

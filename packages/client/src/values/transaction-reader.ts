@@ -3,7 +3,7 @@ import { type Key, keyToBytes } from '@quorate/base';
 import type { KeyValue, TxnResponse } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { op } from '../kv/txn.ts';
-import { PageCursor, type PageOptions } from '../space/pages.ts';
+import { defaultPageKeys, PageCursor, type PageOptions } from '../space/pages.ts';
 import { isCompacted } from '../space/range-follower.ts';
 import type { HeldRevision } from '../space/revision-hold.ts';
 import type { Space } from '../space/space.ts';
@@ -34,8 +34,6 @@ export interface RangeProgress {
 }
 
 export const emptySnapshot: Snapshot = { revision: 0, pairs: new Map() };
-
-const pageKeysMax = 1_000;
 
 /** Reads the keys in one request. */
 export async function fetchSnapshot(space: Space, keys: readonly Key[], call: CallOptions): Promise<Snapshot> {
@@ -103,7 +101,7 @@ export class TransactionReader {
   /** Reads pages until `finish` returns a result, which it must do after the last one. */
   range<T>(paging: Omit<PageOptions, 'revision'>, finish: (progress: RangeProgress) => T | undefined): Promise<T> {
     return this.#atRevision(async (requested) => {
-      const pageKeys = Math.min(paging.pageKeys, pageKeysMax);
+      const pageKeys = Math.min(paging.pageKeys, defaultPageKeys);
       const cursor = new PageCursor(this.#space, { ...paging, pageKeys, revision: requested }, this.#options.call);
       const kvs: KeyValue[] = [];
       for (let revision = requested; ; ) {
