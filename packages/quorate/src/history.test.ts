@@ -162,7 +162,7 @@ describe('history size limit', () => {
     expect([db.isOwner, (await scan.next()).value]).toEqual([true, 'k/2']);
   });
 
-  test('a process that opens a directory by itself compacts without waiting for readers', async () => {
+  test('the only process of a directory compacts without waiting for readers', async () => {
     const { owner, start } = await sharedDirectory(false);
     await update(owner, 2);
     await owner.close();
