@@ -246,7 +246,10 @@ function isRival(own: Lineage, other: Lineage): boolean {
   return isForeign(own, other) && !(hasServedAsFleet && isRestoreOf(own, other));
 }
 
-/** Whether `other` merely reuses the address of a former peer, which kvd's flags may name forever, as etcd's may. */
+/**
+ * Whether `other` is an unrelated cluster that only reuses the address of a former peer. As in etcd,
+ * kvd's flags may still list that address long after the peer was removed.
+ */
 function isUnrelated(own: Lineage, settings: StartSettings, other: Lineage): boolean {
   if (settings.embedded !== undefined || isFleet(settings) || isStandalone(own)) return false;
   const urls = advertisedUrlsOf(settings);

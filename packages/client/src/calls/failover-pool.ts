@@ -91,7 +91,7 @@ export class FailoverPool extends EndpointPool {
 
   /** Replaces the connection, and keeps calls off the others until they respond. */
   stalled(connection: Connection): void {
-    // The others were tested together with a suspect.
+    // The stall that made this connection a suspect has already had the other connections probed.
     const wasSuspect = connection.state === 'suspect';
     if (!this.#replace(connection) || wasSuspect) return;
     for (const { connection: other } of this.dialers) {

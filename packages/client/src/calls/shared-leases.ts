@@ -15,7 +15,10 @@ const ownMax = 10;
 const keysMax = 1_000;
 /** Maximum number of full leases that are remembered for rewrites of their keys. */
 const fullMax = 100;
-/** A lease is remembered for this fraction of its TTL, after which no key with a similar TTL expires near it. */
+/**
+ * Fraction of a lease's TTL for which it is remembered. After that, it expires too early for new
+ * keys with a similar TTL, so they can neither share it nor count it as expiring with them.
+ */
 const knownFraction = 2 * slackMax;
 /** How often denied writes can replace a shared lease. Otherwise, each forbidden write would cost a lease. */
 const denialIntervalMs = 10_000;

@@ -266,9 +266,9 @@ export class Values<Base> {
    *
    * To keep the process closest to the leader from winning every race, an update that loses twice
    * in a row claims priority. Other processes then delay their updates of that key until it has
-   * succeeded, or for as long as eight of its attempts take, a limit that is always between 1 and
-   * 60 seconds. A claim needs no extra permission, and works on etcd. `atomically` honors it
-   * too, but `put` does not, and so can starve an update.
+   * succeeded. That delay is limited to the time that eight of its attempts take, but the limit is
+   * at least 1 second and at most 60 seconds. A claim needs no extra permission, and works on etcd.
+   * `atomically` honors it too, but `put` does not, and so can starve an update.
    *
    * @example
    * ```ts

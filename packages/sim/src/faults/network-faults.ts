@@ -50,7 +50,8 @@ function slowLink(context: FaultContext): string | undefined {
   const links = linksBetween([victim], cluster.members).filter(() => chance(random, 50));
   const text = `the links ${describeLinks(links)} have`;
   if (chance(random, 50)) return disturb(context, links, { delayMs }, `${text} ${delayMs} ms of delay`);
-  // A delayed leadership transfer must arrive before a leader counts as stable.
+  // A leader counts as stable after two election timeouts. Halving keeps the delay below that, so
+  // that a delayed leadership transfer cannot depose a leader that already counts as stable.
   const logDelayMs = Math.ceil(delayMs / 2);
   return disturb(context, links, { logDelayMs }, `${text} ${logDelayMs} ms of delay for log entries`);
 }

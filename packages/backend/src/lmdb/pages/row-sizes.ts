@@ -16,7 +16,7 @@ export interface RowTree {
   readonly depth: number;
 }
 
-/** A data file. */
+/** Reads the pages of an lmdb data file by their byte offset. */
 export interface PageSource {
   readonly read: ReadAt;
   readonly pageSize: number;
