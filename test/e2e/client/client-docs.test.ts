@@ -30,7 +30,9 @@ function examplesOf(page: string, languages = 'js'): [Example, ...Example[]] {
   ) as [Example, ...Example[]];
 }
 
-const [connecting, ...others] = examplesOf('client.md');
+const [embeddedSetup, ...keyValue] = examplesOf('client.md');
+const connecting = keyValue.find(({ name }) => name === 'Connecting')!;
+const others = keyValue.filter((example) => example !== connecting);
 const [locksSetup, ...locks] = examplesOf('locks.md');
 const [choosing, ...recipes] = examplesOf('recipes.md');
 const [queueSetup, ...queue] = examplesOf('queue.md');
@@ -73,13 +75,14 @@ describe('with a cluster', () => {
     expect(exitCode).toBe(0);
   }
 
-  test('docs/client.md starts with connecting, and each example shows its output', () => {
+  test('docs/client.md shows both setups, and each other example shows its output', () => {
+    expect(embeddedSetup.code).toContain('await open({');
     expect(connecting.code).toContain('new Client({');
     expect(others.length).toBeGreaterThanOrEqual(11);
     for (const { code, name } of others) expect(promised(code), name).not.toEqual([]);
   });
 
-  test.each(others)('docs/client.md: $name', (example) => expectPromised(connecting, example, 'client.close();'));
+  test.each(others)('docs/client.md: $name', (example) => expectPromised(connecting, example, 'db.close();'));
 
   test.each(locks)('docs/locks.md: $name', (example) => expectPromised(locksSetup, example, 'client.close();'));
 
@@ -96,10 +99,15 @@ describe('with a cluster', () => {
   test.each(queue)('docs/queue.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 });
 
-const embedding = {
-  name: 'embedding.md',
-  code: `${opening.code}${embedded.map(({ code }) => `{\n${code}}\n`).join('')}await db.close();\n`,
-};
+/** Joins the examples that continue `setup` into one program. */
+function programOf(name: string, setup: Example, examples: readonly Example[]): Example {
+  return { name, code: `${setup.code}${examples.map(({ code }) => `{\n${code}}\n`).join('')}await db.close();\n` };
+}
+
+const embedding = programOf('embedding.md', opening, embedded);
+const embeddedKeyValue = programOf('client.md on an embedded member', embeddedSetup, others);
+/** The test of the installation runs the README's first program. */
+const readme = { name: '../README.md', code: examplesOf('../README.md')[1]!.code };
 
 const shownFile = /'(\w+\.(?:db|jsonl))'/g;
 
@@ -108,7 +116,9 @@ const dataModeling = {
   code: `${modeling.map(({ code }) => code).join('')}await db.close();\n`,
 };
 
-test.each([embedding, dataModeling, ...programs])('docs/$name prints the documented output', async ({ code }) => {
+const standalone = [embedding, embeddedKeyValue, readme, dataModeling, ...programs];
+
+test.each(standalone)('docs/$name prints the documented output', async ({ code }) => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-embedding-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const shownPorts = [...new Set(code.match(/(?<=127\.0\.0\.1:)\d+/g))];
@@ -157,6 +167,7 @@ test('the examples compile as strict TypeScript', () => {
     writeFileSync(join(directory, 'package.json'), '{ "type": "module" }');
     const pages = {
       'client.ts': [connecting, ...others],
+      'client-embedded.ts': [embeddedKeyValue],
       'locks.ts': [locksSetup, ...locks],
       'data-modeling.ts': [dataModeling],
       'embedding.ts': [opening, ...embedded],
