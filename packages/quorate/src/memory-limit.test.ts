@@ -67,10 +67,10 @@ test.for([false, true])('a long list is complete and in order, with thread: %s',
 
 test('a scan gets a page that fits in one response, so that concurrent scans take turns', async () => {
   const { db } = await startMeasured(() => 100e6);
-  await Promise.all(Array.from({ length: 17 }, (_, i) => db.kv.put(`key/${i}`, Buffer.alloc(1e6))));
+  await Promise.all(Array.from({ length: 45 }, (_, i) => db.kv.put(`key/${i}`, Buffer.alloc(1e6))));
   const get = vi.spyOn(db.kv, 'get');
   await db.bytes.scan('key/').next();
-  expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([17]);
+  expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([45]);
 });
 
 test('a list needs only its own size in free memory, as after a large delete', async () => {

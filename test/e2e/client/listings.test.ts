@@ -3,7 +3,7 @@ import { Client, KvError } from 'quorate';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { EtcdProcess, etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';
 
-const valueBytes = 300_000;
+const valueBytes = 1_200_000;
 
 describe.each(etcdsToCompare())('etcd $version', needsEtcd, (installation) => {
   let etcd: EtcdProcess;
@@ -19,7 +19,7 @@ describe.each(etcdsToCompare())('etcd $version', needsEtcd, (installation) => {
     etcd?.stop();
   });
 
-  test('a scan receives no page above 16 MiB', async () => {
+  test('a scan receives no page above 64 MiB', async () => {
     const keys = Array.from({ length: 60 }, (_, i) => `large/${100 + i}`);
     await client.bytes.putAll(keys.map((key) => [key, Buffer.alloc(valueBytes)]));
     const get = vi.spyOn(client.kv, 'get');
@@ -28,7 +28,7 @@ describe.each(etcdsToCompare())('etcd $version', needsEtcd, (installation) => {
     expect(scanned).toEqual(keys.toReversed());
     const pageSizes = get.mock.settledResults.map(({ value }) => value?.kvs?.length ?? 0);
     get.mockRestore();
-    expect(Math.max(...pageSizes) * valueBytes).toBeLessThan(16 * 2 ** 20);
+    expect(Math.max(...pageSizes) * valueBytes).toBeLessThan(64 * 2 ** 20);
   });
 
   test.each([

@@ -3,8 +3,11 @@
 /** The request metadata that marks such a range request, with the value `true`. */
 export const boundedPageHeader = 'quorate-bounded-page';
 
-/** A member adds no further slice to a page of this size. */
-export const pageTargetBytes: number = 4 * 1024 * 1024;
+/**
+ * A member adds no further slice to a page of this size. A smaller size would save memory, but a
+ * scan that fits in one page cannot be interrupted by a compaction.
+ */
+export const pageTargetBytes: number = 32 * 1024 * 1024;
 
 /** The largest page that the transport accepts. It leaves space for a member's last slice, of up to 8 MiB and one value. */
-export const pageBytesMax: number = 4 * pageTargetBytes;
+export const pageBytesMax: number = 2 * pageTargetBytes;

@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { handleKinds, openHandle } from '../testing/handles.ts';
 
-const valueBytes = 300_000;
+const valueBytes = 1_000_000;
 const keys = Array.from({ length: 60 }, (_, i) => `k/${100 + i}`);
 
 // The owner of a shared directory reads like a plain handle.
@@ -23,8 +23,15 @@ test.each(kinds)('%s: a page is bounded in bytes, even after small values', asyn
 
   const pageSizes = get.mock.settledResults.map(({ value }) => value?.kvs?.length ?? 0);
   expect(get.mock.settledResults.filter(({ type }) => type === 'rejected')).toEqual([]);
-  expect(Math.max(...pageSizes)).toBeLessThanOrEqual(10 + (12 * 2 ** 20) / valueBytes + 1);
+  expect(Math.max(...pageSizes)).toBeLessThanOrEqual(10 + (40 * 2 ** 20) / valueBytes + 1);
   get.mockClear();
-  await db.bytes.map('k/', { limit: 45 });
+  await db.bytes.map('k/', { limit: 55 });
   expect(get).toHaveBeenCalledOnce();
+
+  const short = db.bytes.scan('k/', { limit: 40 });
+  await short.next();
+  await db.kv.compact((await db.text.save('other', ''))!);
+  let entries = 1;
+  for await (const _ of short) entries++;
+  expect(entries, 'a scan of 30 MB survives a compaction').toBe(40);
 });
