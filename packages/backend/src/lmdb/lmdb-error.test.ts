@@ -5,6 +5,7 @@ const mebibyte = 1024 * 1024;
 
 test.each([
   { code: 5, freeBytes: 4096, expected: 'no space left on device', told: 'ENOSPC' },
+  { code: 5, freeBytes: 2 * mebibyte, expected: 'no space left on device', told: 'ENOSPC' },
   { code: 5, freeBytes: 100 * mebibyte, expected: 'what lmdb says', told: 5 },
   { code: 28, freeBytes: 100 * mebibyte, expected: 'no space left on device', told: 'ENOSPC' },
   { code: 27, freeBytes: 0, expected: 'what lmdb says', told: 27 },

@@ -5,8 +5,8 @@ import { freeBytesAt } from './store-files.ts';
 
 /** The Linux errno values that lmdb's errors carry. */
 const errno = { io: 5, noMemory: 12, noSpace: 28 } as const;
-/** With less free space than this, a short write is attributed to a full disk. */
-const fullBelowBytes = 1024 * 1024;
+/** With less free space than this, a short write is attributed to a full disk. On XFS, one can leave about 2 MiB free. */
+const fullBelowBytes = 8 * 1024 * 1024;
 
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
