@@ -73,6 +73,15 @@ test('a scan gets a page that fits in one response, so that concurrent scans tak
   expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([45]);
 });
 
+test('a scan that does not fit in one response gets small pages', async () => {
+  const { db } = await startMeasured(() => 100e6);
+  for (let i = 0; i < 10; i++)
+    await db.bytes.putAll(Array.from({ length: 9 }, (_, j) => [`key/${i}${j}`, Buffer.alloc(1e6)]));
+  const get = vi.spyOn(db.kv, 'get');
+  await db.bytes.scan('key/').next();
+  expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([5]);
+});
+
 test('a list needs only its own size in free memory, as after a large delete', async () => {
   let usedBytes = 236e6;
   const { db } = await startMeasured(() => usedBytes);

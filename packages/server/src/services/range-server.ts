@@ -49,12 +49,14 @@ const listThreadsFreeBytesMin = 400_000_000;
 const measuredKeysMax = 2_000;
 /** Time budget per turn for a read-only transaction. */
 const txnSliceMs = 4;
+/** The page size for a range that is known to need several pages, so that larger ones would only cost memory. */
+const splitPageBytes = 4 * 1024 * 1024;
 
 interface ListPlan {
   /** The size of the rows, if they must be read as a whole list. */
   readonly wholeBytes?: number;
-  /** Whether the response ends once it has the size of a page. */
-  readonly endsEarly?: boolean;
+  /** The size at which the response ends early. Default: it does not. */
+  readonly endBytes?: number;
 }
 
 export class RangeServer {
@@ -121,13 +123,13 @@ export class RangeServer {
     reserved?.expectPieces();
     const reader = new RangeReader(read.view, request, reserved?.bytesMax);
     const plan = reserved && (yield* this.#reserve(read, request, reserved));
-    const { wholeBytes, endsEarly = false } = plan ?? { endsEarly: isBoundedPage(read.call) };
+    const { wholeBytes, endBytes = Number.POSITIVE_INFINITY } = plan ?? unmeasuredPlan(read.call);
     const startedMs = clock.nowMs();
     yield* reader.count();
     const head = reader.head(headers.prefix());
     const response =
       wholeBytes === undefined
-        ? yield* this.#readSlices(read, reader, head, reserved, endsEarly)
+        ? yield* this.#readSlices(read, reader, head, reserved, endBytes)
         : [yield* readWholeList(reader, head, wholeBytes)];
     if (!Array.isArray(response)) {
       reply.encoded(response);
@@ -151,11 +153,11 @@ export class RangeServer {
     // Embedded callers take turns for whole pages. With partial ones, all of them would hold results at the same time.
     const pageBytesMax = reserved.memory.account.isEmbedded ? bytesMax : pageTargetBytes;
     // A page that will end early reserves its slices as it reads them.
-    if (rowBytes > pageBytesMax && isBoundedPage(call)) return { endsEarly: true };
+    if (rowBytes > pageBytesMax && isBoundedPage(call)) return { endBytes: splitPageBytes };
     const isWhole = memory !== undefined && rowBytes > sliceLimits.sizeBytesMax;
     if (isWhole) reserved.bytesMax = bytesMax;
     reserved.reserve(rowBytes, 'final');
-    if (!isWhole) return { endsEarly: !reserved.memory.account.isEmbedded && isBoundedPage(call) };
+    if (!isWhole) return reserved.memory.account.isEmbedded ? {} : unmeasuredPlan(call);
     yield* waitForFreeMemory(memory, this.#options.clock, rowBytes);
     return { wholeBytes: rowBytes };
   }
@@ -166,7 +168,7 @@ export class RangeServer {
     reader: RangeReader,
     head: Buffer,
     reserved: ReservedReply<RangeResponse> | undefined,
-    endsEarly: boolean,
+    endBytes: number,
   ): ReadSteps<Buffer | Buffer[]> {
     const threads = this.#scarceMemory === undefined ? this.#options.listThreads : undefined;
     const pieces = [head];
@@ -184,7 +186,7 @@ export class RangeServer {
         reserved?.reserve(bytes + reader.sorterBytes, 'growing');
       }
       if (reader.isDone) return [...pieces, reader.tail()];
-      if (endsEarly && bytes >= pageTargetBytes && reader.rest !== undefined) return [...pieces, reader.earlyTail()];
+      if (bytes >= endBytes && reader.rest !== undefined) return [...pieces, reader.earlyTail()];
     }
   }
 
@@ -211,6 +213,10 @@ export class RangeServer {
     const { memory } = this.#options;
     return memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin ? memory : undefined;
   }
+}
+
+function unmeasuredPlan(call: ReadCall | undefined): ListPlan {
+  return isBoundedPage(call) ? { endBytes: pageTargetBytes } : {};
 }
 
 function isBoundedPage(call: ReadCall | undefined): boolean {
