@@ -55,6 +55,7 @@ export type { GrpcOptions, TlsOptions } from './transport/transport-options.ts';
 export type {
   Atomic,
   AtomicMapOptions,
+  AtomicMapOptionsInit,
   AtomicPutOptions,
   AtomicTransaction,
   AtomicTransactionValues,

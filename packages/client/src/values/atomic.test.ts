@@ -1,7 +1,8 @@
 /** Tests the methods and types of the argument of `atomically`. */
 import { expect, expectTypeOf, test, vi } from 'vitest';
+import type { Bytes } from '../common/bytes.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
-import type { AtomicValuesWithRanges, AtomicWithRanges } from './atomic.ts';
+import type { AtomicMapOptions, AtomicValuesWithRanges, AtomicWithRanges } from './atomic.ts';
 import { atomically } from './atomically.ts';
 
 function setup(...keys: string[]) {
@@ -58,6 +59,7 @@ test('the callback can be synchronous, and its result type is inferred either wa
 test('map accepts a null cursor and an undefined limit', async () => {
   const found = await atomically(setup('a').client, ({ json }) => json.map('', { after: null, limit: undefined }));
   expect([...found]).toEqual([['a', 0]]);
+  expectTypeOf<AtomicMapOptions['after']>().toEqualTypeOf<Bytes | undefined>();
 });
 
 test('a handwritten AtomicWithRanges needs no getMany, and a mock gets a promise from the callback', async () => {

@@ -57,6 +57,14 @@ export interface AtomicMapOptions extends KeyBounds {
   /** Returns the keys in descending order. */
   readonly reverse?: boolean;
   /** Returns only keys after this one, in the direction of the read. */
+  readonly after?: Bytes | undefined;
+  /** Maximum number of keys. Default: 0, for no limit. */
+  readonly limit?: number;
+}
+
+/** What a transaction's `map` accepts: {@link AtomicMapOptions}, with an `after` or a `limit` that may be unset. */
+export interface AtomicMapOptionsInit extends Omit<AtomicMapOptions, 'after' | 'limit'> {
+  /** Like {@link AtomicMapOptions.after}. With null, it starts at the first key. */
   readonly after?: Bytes | null | undefined;
   /** Maximum number of keys. Default: 0, for no limit. */
   readonly limit?: number | undefined;
@@ -90,6 +98,8 @@ export interface AtomicTransactionValues<Base> extends AtomicValuesWithRanges<Ba
    * exist. Works like `get` for each key, in fewer requests.
    */
   getMany<Value extends Base = Base>(keys: Iterable<Bytes> & object): Promise<(Value | undefined)[]>;
+  /** Reads the keys under `prefix` into a Map, as {@link AtomicValuesWithRanges.map} describes. */
+  map<Value extends Base = Base>(prefix: Bytes, options?: AtomicMapOptionsInit): Promise<Map<string, Value>>;
   /** Deletes a key when the transaction commits. */
   delete(key: Bytes): void;
 }
@@ -133,7 +143,7 @@ export interface TransactionView {
 
 const ttlNames: OptionTable<CallOptions & Pick<AtomicPutOptions, 'ttl'>> = { ...callNames, ttl: true };
 
-const mapNames: OptionTable<AtomicMapOptions> = { ...boundNames, reverse: 'flag', after: true, limit: 'number' };
+const mapNames: OptionTable<AtomicMapOptionsInit> = { ...boundNames, reverse: 'flag', after: true, limit: 'number' };
 
 export function atomicOf(view: TransactionView): AtomicTransaction {
   const bytes = (): Atomic => atomic;
@@ -169,7 +179,7 @@ function valuesOf<Base>(
       const keys = parseKeys(given).map((key) => keyFromBytes(key));
       return (await view.getMany(keys)).map((value, i) => decode<Value>(keys[i]!, value));
     },
-    map: async <Value extends Base>(prefix: Bytes, options: AtomicMapOptions = {}) => {
+    map: async <Value extends Base>(prefix: Bytes, options: AtomicMapOptionsInit = {}) => {
       const pairs = await view.range(parseRange(prefix, options));
       const found = new Map<string, Value>();
       for (const pair of pairs) found.set(uniqueKey(pair.key, found), readValue(codec, pair) as Value);
@@ -180,7 +190,7 @@ function valuesOf<Base>(
   };
 }
 
-function parseRange(prefix: Bytes, given: AtomicMapOptions): RangeQuery {
+function parseRange(prefix: Bytes, given: AtomicMapOptionsInit): RangeQuery {
   const options = parseStrictOptions('map', given, mapNames);
   const span = spanOf(prefix, { ...options, after: options.after ?? undefined });
   return { prefix: keyOf(prefix), span, reverse: options.reverse ?? false, limit: parseLimit(options.limit) };
