@@ -141,6 +141,26 @@ test('a transaction waits for a claim for only half of its timeout', async () =>
   expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(12 * 10 + 50);
 });
 
+test.for([
+  [undefined, 100],
+  [Number.POSITIVE_INFINITY, 1_000],
+])('with a signal and timeoutMs: %s, a transaction waits for a claim for %i ms', async ([timeoutMs, waitMs]) => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  void starve(cluster, cluster.client(), hang);
+  await clock.run(0);
+  const client = cluster.client();
+  const { signal } = new AbortController();
+  const durationsMs: number[] = [];
+  for (let i = 0; i < 12; i++) {
+    await clock.run(10);
+    const startMs = clock.nowMs();
+    await clock.settle(atomically(client, (atomic) => increment(atomic, ['n']), { signal, timeoutMs }));
+    durationsMs.push(clock.nowMs() - startMs);
+  }
+  expect(Math.max(...durationsMs)).toBe(waitMs);
+});
+
 test('an update waits for a claim for only half of its timeout', async () => {
   const cluster = new MiniCluster();
   void starve(cluster, cluster.client(), hang);

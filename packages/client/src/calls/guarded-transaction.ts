@@ -51,8 +51,8 @@ export class GuardedTransaction {
     return this.#conflicts < conflictsMax && this.#guard.commits.takes(this.#client.clock.nowMs());
   }
 
-  /** Waits before a commit while another writer has priority, for at most half the time until `deadlineMs`. */
-  async yieldToStarving(written: readonly Key[], prefixes: readonly Key[], deadlineMs: number): Promise<void> {
+  /** Waits before a commit while another writer has priority, for at most half of `remainingMs`. */
+  async yieldToStarving(written: readonly Key[], prefixes: readonly Key[], remainingMs: number): Promise<void> {
     const directories = this.#directoryNames(written, 'directory');
     if (written.length > honoredMax) directories.push(...this.#directoryNames(written, 'large'));
     const writes = [
@@ -63,9 +63,8 @@ export class GuardedTransaction {
       for (const write of writes) write.countWrite();
       return;
     }
-    const nowMs = this.#client.clock.nowMs();
-    this.#guard.commits.recordContention(nowMs);
-    await Promise.all(writes.map((write) => write.yieldToStarving(deadlineMs - nowMs)));
+    this.#guard.commits.recordContention(this.#client.clock.nowMs());
+    await Promise.all(writes.map((write) => write.yieldToStarving(remainingMs)));
   }
 
   /** Records a failed attempt, which read the ranges under `prefixes`. */

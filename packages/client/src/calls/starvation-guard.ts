@@ -166,12 +166,11 @@ export class GuardedWrite {
         contention.release = undefined;
       });
       const late = new Deferred<void>();
-      const { clock } = this.#client;
-      const timer = Number.isFinite(timeoutMs)
-        ? clock.after(Math.max(timeoutMs / 2, 0), () => late.resolve())
-        : undefined;
+      // This timer also keeps the process alive, which the shared wait does not.
+      const waitMaxMs = Math.min(Math.max(timeoutMs / 2, 0), claimTtlMax * 1_000);
+      const timer = this.#client.clock.after(waitMaxMs, () => late.resolve());
       await Promise.race([contention.release, late.promise]);
-      timer?.cancel();
+      timer.cancel();
     }
     this.countWrite();
     return isClaimed;
@@ -257,11 +256,12 @@ export class GuardedWrite {
     return true;
   }
 
+  /** Polls the claim. That can outlast the writes that waited for it, so its timers keep no process alive. */
   async #waitForRelease(): Promise<void> {
-    const { clock } = this.#client;
+    const clock = unreferenced(this.#client.clock);
     const startMs = clock.nowMs();
     const waitMaxMs = (this.#contention.claimTtl * 1_000) / 2;
-    await within(this.#client, { timeoutMs: waitMaxMs }, async (signal) => {
+    await within({ clock }, { timeoutMs: waitMaxMs }, async (signal) => {
       while (!signal.aborted && (await this.#check(signal)))
         await sleep(clock, 1 + (clock.nowMs() - startMs) / 8, signal);
       if (signal.aborted) this.#contention.ignoreUntilMs = clock.nowMs() + ignoredWaits * waitMaxMs;
@@ -296,4 +296,17 @@ export class GuardedWrite {
     contention.isClaimed = isClaimed;
     if (isClaimed) contention.contendedUntil = contention.writes + contendedWrites;
   }
+}
+
+function unreferenced(clock: Clock): Clock {
+  return {
+    nowMs: () => clock.nowMs(),
+    wallMs: () => clock.wallMs(),
+    soon: (fn) => clock.soon(fn),
+    after(delayMs, fn) {
+      const timer = clock.after(delayMs, fn);
+      timer.unref?.();
+      return timer;
+    },
+  };
 }

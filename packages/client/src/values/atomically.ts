@@ -77,7 +77,9 @@ export async function atomically<T, Kind extends string = 'real'>(
     const call = { signal, timeoutMs, retry };
     // Reads are always safe to retry.
     const reading: CallOptions = retry === 'never' ? { ...call, retry: 'safe' } : call;
-    const run: TransactionRun<T> = { body, isolation, prefetch: [...new Set(prefetch.map(keyOf))], call, reading };
+    const keys = [...new Set(prefetch.map(keyOf))];
+    const remainingMs = remainingTimeOf(space, parsed);
+    const run: TransactionRun<T> = { body, isolation, prefetch: keys, call, reading, remainingMs };
     // The callback may be blocked on something that ignores the signal. Its writes are then
     // discarded.
     return readOnly ? runReadOnly(space, run) : unlessAborted(runUntilCommitted(space, run), signal);
@@ -92,6 +94,9 @@ const atomicNames: OptionTable<AtomicOptions> = {
   ...limitNames,
 };
 
+/** The time that a call is assumed to have left if its signal may stand for a timeout. */
+const unknownRemainingMs = 200;
+
 /** The parsed arguments of a call. */
 interface TransactionRun<T> {
   readonly body: (atomic: AtomicTransaction) => T | Promise<T>;
@@ -99,6 +104,14 @@ interface TransactionRun<T> {
   readonly prefetch: readonly Key[];
   readonly call: CallOptions & { readonly signal: AbortSignal };
   readonly reading: CallOptions;
+  /** Returns the time until the caller gives up, which limits the wait for other writers. */
+  readonly remainingMs: () => number;
+}
+
+function remainingTimeOf({ clock }: Space, { timeoutMs, signal }: Limits): () => number {
+  if (timeoutMs === undefined) return () => (signal === undefined ? Number.POSITIVE_INFINITY : unknownRemainingMs);
+  const deadlineMs = clock.nowMs() + timeoutMs;
+  return () => deadlineMs - clock.nowMs();
 }
 
 async function runReadOnly<T>(space: Space, { body, prefetch, call, reading }: TransactionRun<T>): Promise<T> {
@@ -112,9 +125,8 @@ async function runReadOnly<T>(space: Space, { body, prefetch, call, reading }: T
 }
 
 async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promise<T> {
-  const { body, isolation, prefetch, call, reading } = run;
-  const { signal, timeoutMs = Number.POSITIVE_INFINITY } = call;
-  const deadlineMs = space.clock.nowMs() + timeoutMs;
+  const { body, isolation, prefetch, call, reading, remainingMs } = run;
+  const { signal } = call;
   const guard = space.kv.turns.guardTransaction(space);
   let turn: Turn | undefined;
   let failed: Attempt | undefined;
@@ -130,7 +142,7 @@ async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promi
         known = emptySnapshot;
         continue;
       }
-      if (guard.mayHaveToYield()) await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes, deadlineMs);
+      if (guard.mayHaveToYield()) await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes, remainingMs());
       const conflict = await attempt.commit(call);
       if (conflict === undefined) return value.returned;
       guard.conflict(attempt.causeOf(conflict, failed), attempt.prefixes);
