@@ -16,13 +16,17 @@ main() {
   lock
   trap remove_temporary_files EXIT
   attempt || { lacked_space && free_space && attempt; } || exit 1
-  echo "Snapshot tested and renamed to $backup"
-  # systemd passes a symbolic link, which find follows only with -H.
-  find -H "$directory" -name 'kvd-*.db' ! -name "${backup##*/}" -mtime +"${KEEP_DAYS:-30}" -exec rm {} +
+  echo "Snapshot saved at $backup"
+  # systemd passes a symbolic link, which find follows only with -H. Only root can read lost+found.
+  find -H "$directory" -name lost+found -prune -o -name 'kvd-*.db' ! -name "${backup##*/}" -mtime +"${KEEP_DAYS:-30}" -exec rm {} +
 }
 
 # Locks the directory itself, which needs no free space and leaves nothing behind after a kill.
 lock() {
+  # A caller such as `flock DIRECTORY backup.sh DIRECTORY` passes on the descriptor that holds the lock.
+  for fd in 3 4 5 6 7 8 9; do
+    if [ "/dev/fd/$fd" -ef "$directory" ] && flock -n $fd 2>/dev/null; then return; fi
+  done
   exec 9<"$directory"
   # Only status 1 means a conflict. A host or file system without flock runs unlocked.
   flock -n 9 2>/dev/null || [ $? != 1 ] || {
@@ -53,7 +57,10 @@ back_up() {
 
 save() {
   for endpoint in $(current_endpoint) $endpoints; do
-    if KVCTL_ENDPOINTS=$endpoint kvctl snapshot save --overwrite "$untested"; then return; fi
+    output=$(KVCTL_ENDPOINTS=$endpoint kvctl snapshot save --overwrite "$untested") || continue
+    # Callers read the path from this line, so main prints it with the final name.
+    printf '%s\n' "$output" | sed '/^Snapshot saved at /d'
+    return
   done
   return 1
 }

@@ -27,7 +27,7 @@ const kvctl = `#!/bin/sh
       if [ "$file" = - ]; then head -c $((kib * 1024)) /dev/zero; step count; exit; fi
       needs_kib $kib
       [ ! -e "$file.part" ] && head -c 1048576 /dev/urandom >"$file.part" && step save && mv "$file.part" "$file" &&
-        echo "from $KVCTL_ENDPOINTS";;
+        echo "Snapshot saved at $file" && echo "from $KVCTL_ENDPOINTS";;
     'snapshot restore')
       needs_kib $((kib + 16384))
       [ ! -e "$5" ] && mkdir "$5.restoring" && step restore && mv "$5.restoring" "$5";;
@@ -106,11 +106,28 @@ describe('backup.sh', needs('date'), () => {
 
   test('changes nothing while another backup is running', needs('flock'), () => {
     mkdirSync(join(backups, 'trial.restoring'));
-    expect(backUp({}, ['flock', backups])).toMatchObject({
+    expect(backUp({}, ['flock', '--close', backups])).toMatchObject({
       status: 1,
       stderr: expect.stringMatching(/another backup/),
     });
     expect(files()).toEqual(['trial.restoring']);
+  });
+
+  test("runs under its caller's lock on the directory", needs('flock'), () => {
+    expect([backUp({}, ['flock', backups]).status, files()]).toEqual([0, ['new']]);
+  });
+
+  test('does not search lost+found', () => {
+    mkdirSync(join(backups, 'lost+found'));
+    const path = join(backups, 'lost+found', 'kvd-old.db');
+    writeFileSync(path, '');
+    utimesSync(path, 0, 0);
+    expect([backUp().status, readdirSync(join(backups, 'lost+found'))]).toEqual([0, ['kvd-old.db']]);
+  });
+
+  test('prints only the final path of the snapshot', () => {
+    const { stdout } = backUp();
+    expect(stdout.match(/(?<=^Snapshot saved at ).*/gm)).toEqual([join(backups, readdirSync(backups)[0]!)]);
   });
 
   test('runs on a file system that does not support flock', () => {
