@@ -77,8 +77,8 @@ describe('startup', () => {
   });
 
   test('is rejected on Deno, where shared alone works', async () => {
-    vi.stubGlobal('Deno', {});
-    onTestFinished(() => void vi.unstubAllGlobals());
+    process.versions['deno'] = '2.0.0';
+    onTestFinished(() => void Reflect.deleteProperty(process.versions, 'deno'));
     const options = { dataDir: newDirectory(), shared: true };
     await using _owner = await open(options);
     const error = await failureOf(open({ ...options, thread: true }));

@@ -6,8 +6,9 @@
 const mebibyte = 1024 ** 2;
 /** The reserve per key, which covers the tombstone of a key of typical length. */
 const reservePerKeyBytes = 80;
-/** Limits as fractions of the capacity. */
+/** The fraction of the volume that the reserve and the WAL's files take together, at most. */
 const reserveFractionMax = 0.25;
+/** The working space as a fraction of the capacity. */
 const workingFraction = 0.125;
 const workingBytesMax = 64 * mebibyte;
 /** The WAL holds a closed, an active and a preallocated segment. */
@@ -142,7 +143,9 @@ function reservesOf({ copyBytes, fileBytes, freeBytes, keyCount, segmentBytes }:
     Math.min(workingSegments * segmentBytes + mebibyte, capacityBytes / 2),
     floorBytes,
   );
-  const wantedBytes = Math.min(workingBytes + reservePerKeyBytes * keyCount, reserveFractionMax * capacityBytes);
+  const walBytes = workingSegments * segmentBytes;
+  const reserveBytesMax = reserveFractionMax * (capacityBytes + walBytes) - walBytes;
+  const wantedBytes = Math.min(workingBytes + reservePerKeyBytes * keyCount, reserveBytesMax);
   return { reserveBytes: Math.max(wantedBytes, workingBytes), workingBytes, floorBytes };
 }
 

@@ -9,6 +9,7 @@ import {
   open,
   readdir,
   rename,
+  type Stats,
   type StatsFs,
   statfs,
   unlink,
@@ -39,7 +40,7 @@ export interface FileCalls {
   close(fd: number): Promise<void>;
   truncate(fd: number, sizeBytes: number): Promise<void>;
   fstat(fd: number): Promise<{ readonly size: number }>;
-  lstat(path: string): Promise<object>;
+  lstat(path: string): Promise<Pick<Stats, 'blocks' | 'size'>>;
   statfs(path: string): Promise<Pick<StatsFs, 'bavail' | 'bfree' | 'blocks' | 'bsize' | 'type'>>;
   readdir(path: string): Promise<string[]>;
   /** Creates a directory and its parents. Resolves with the first one that it created, if any. */

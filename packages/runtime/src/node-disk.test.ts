@@ -358,8 +358,8 @@ test('hashes the requested prefix, or the entire file if it is shorter', async (
 });
 
 test('leaves hashing to the caller on Deno, whose threads cannot read the descriptor', async () => {
-  vi.stubGlobal('Deno', {});
-  onTestFinished(() => void vi.unstubAllGlobals());
+  process.versions['deno'] = '2.0.0';
+  onTestFinished(() => void Reflect.deleteProperty(process.versions, 'deno'));
   expect((await create('f')).sha256).toBeUndefined();
 });
 
@@ -372,4 +372,11 @@ test.skipIf(process.geteuid === undefined).each([
   onTestFinished(() => geteuid.mockRestore());
   const statfs = async () => ({ type, bavail: 10, bfree: 10_096, blocks: 200_000, bsize: 4_096 });
   expect(await new NodeDisk(root, { ...nodeFileCalls, statfs }).freeBytes()).toBe(freeBlocks * 4_096);
+});
+
+test('counts the blocks that XFS has preallocated for a file as free', async () => {
+  const statfs = async () => ({ type: 0x58465342, bavail: 10, bfree: 10, blocks: 200_000, bsize: 4_096 });
+  const readdir = async () => ['db', 'sparse'];
+  const lstat = async (path: string) => ({ size: 8_192, blocks: path.endsWith('db') ? 24 : 0 });
+  expect(await new NodeDisk(root, { ...nodeFileCalls, statfs, readdir, lstat }).freeBytes()).toBe(11 * 4_096);
 });

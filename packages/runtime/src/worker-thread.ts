@@ -46,7 +46,7 @@ const pnpPreload = /(?<=^|\s)(?:--require|-r|--(?:experimental-)?loader)[ =](?:"
 
 /** Whether a thread can use the file descriptors of its parent. Each of Deno's workers has its own. */
 export function threadsShareDescriptors(): boolean {
-  return !('Deno' in globalThis);
+  return process.versions['deno'] === undefined;
 }
 
 /** Throws if Node.js cannot create a thread. A program that fails to load is reported to `exited`. */
