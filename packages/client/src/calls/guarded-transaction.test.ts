@@ -161,6 +161,47 @@ test.for([
   expect(Math.max(...durationsMs)).toBe(waitMs);
 });
 
+test('a slow transaction that has crashed delays an update for three of its attempts', async () => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  let runs = 0;
+  void atomically(cluster.client(), async ({ json }) => {
+    await json.get('n');
+    await (++runs <= 2 ? sleep(clock, 1_000) : hang());
+    cluster.put('n', '0');
+  });
+  await clock.run(2_000);
+  const client = cluster.client();
+  for (let i = 0; i < 12; i++) await clock.settle(updates('n')(client, i));
+  expect(clock.nowMs()).toBe(2_000 + 3_000);
+});
+
+test('an update with a timeout ends the wait of the untimed one ahead of it', async () => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  void starve(cluster, cluster.client(), hang);
+  await clock.run(0);
+  const client = cluster.client();
+  const calls: Promise<unknown>[] = [];
+  for (let i = 0; i < 40; i++, await clock.run(10))
+    calls.push(client.json.update<number>('n', (n = 0) => n + 1, { timeoutMs: i < 20 ? undefined : 100 }));
+  await clock.settle(Promise.all(calls));
+  expect(cluster.state).toEqual({ n: '40' });
+});
+
+test('transactions that conflict after a wait for a claim do not wait again until their timeout', async () => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  void starve(cluster, cluster.client(), hang);
+  await clock.run(0);
+  const client = cluster.client();
+  const body = (atomic: AtomicTransaction) => increment(atomic, ['n']).then(() => sleep(clock, 30));
+  const calls: Promise<unknown>[] = [];
+  for (let i = 0; i < 30; i++, await clock.run(60)) calls.push(atomically(client, body, { timeoutMs: 400 }));
+  await clock.settle(Promise.all(calls));
+  expect(cluster.state).toEqual({ n: '30' });
+});
+
 test('an update waits for a claim for only half of its timeout', async () => {
   const cluster = new MiniCluster();
   void starve(cluster, cluster.client(), hang);

@@ -51,8 +51,8 @@ export class GuardedTransaction {
     return this.#conflicts < conflictsMax && this.#guard.commits.takes(this.#client.clock.nowMs());
   }
 
-  /** Waits before a commit while another writer has priority, for at most half of `remainingMs`. */
-  async yieldToStarving(written: readonly Key[], prefixes: readonly Key[], remainingMs: number): Promise<void> {
+  /** Waits before a commit while another writer has priority, for at most `waitMaxMs`. */
+  async yieldToStarving(written: readonly Key[], prefixes: readonly Key[], waitMaxMs: number): Promise<void> {
     const directories = this.#directoryNames(written, 'directory');
     if (written.length > honoredMax) directories.push(...this.#directoryNames(written, 'large'));
     const writes = [
@@ -64,7 +64,15 @@ export class GuardedTransaction {
       return;
     }
     this.#guard.commits.recordContention(this.#client.clock.nowMs());
-    await Promise.all(writes.map((write) => write.yieldToStarving(remainingMs)));
+    await this.untimed(Promise.all(writes.map((write) => write.yieldToStarving(waitMaxMs))));
+  }
+
+  /** Excludes a wait for other writers from the duration of the attempt, which determines the TTL of its claims. */
+  async untimed<T>(waiting: Promise<T>): Promise<T> {
+    const startMs = this.#client.clock.nowMs();
+    const result = await waiting;
+    this.#attemptStartedMs += this.#client.clock.nowMs() - startMs;
+    return result;
   }
 
   /** Records a failed attempt, which read the ranges under `prefixes`. */

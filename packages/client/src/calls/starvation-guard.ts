@@ -11,7 +11,7 @@
  * attempts. All waits derive from that TTL, so the guard works at any latency.
  */
 import { createHash } from 'node:crypto';
-import { type Clock, Deferred, type Key, keyToBytes, sleep } from '@quorate/base';
+import { type Clock, Deferred, type Key, keyToBytes, sleep, type Timer } from '@quorate/base';
 import type { LeaseTimeToLiveResponse } from '@quorate/proto';
 import { Semaphore } from '../common/semaphore.ts';
 import { within } from '../common/time-limits.ts';
@@ -42,6 +42,11 @@ export const conflictsMax = 2;
  * writes to notice it, and then wait for up to half of its TTL.
  */
 const attemptsPerClaim = 16;
+/**
+ * A transaction's callback can be slow, and the others wait in vain if it has exited or loses to
+ * plain writes. Half of this is enough for the attempt in progress and the next one.
+ */
+const attemptsPerTransactionClaim = 6;
 /** Bounds of a claim's TTL in seconds, after which the claim of a crashed writer expires. */
 const claimTtlMin = 2;
 const claimTtlMax = 120;
@@ -91,6 +96,14 @@ interface Contention {
   term?: number;
 }
 
+/** One write's wait for the release of a claim. */
+interface Wait {
+  /** Resolves at `untilMs`. */
+  readonly late: Deferred<void>;
+  untilMs: number;
+  timer?: Timer;
+}
+
 /** Tracks the keys that one client writes with compare-and-swap. */
 export class StarvationGuard {
   readonly commits: CommitSampler = new CommitSampler();
@@ -127,6 +140,7 @@ export class GuardedWrite {
   readonly #earlyChecks: Semaphore;
   readonly #startedMs: number;
   readonly #checkIntervalMs: number;
+  #wait: Wait | undefined;
   #conflicts = 0;
   #attemptStartedMs: number;
   /**
@@ -154,10 +168,10 @@ export class GuardedWrite {
   }
 
   /**
-   * Waits before the first attempt while another writer has priority, for at most half of the
-   * caller's `timeoutMs`. Returns whether it waited.
+   * Waits before the first attempt while another writer has priority, for at most
+   * `waitMaxMs`. Returns whether it waited.
    */
-  async yieldToStarving(timeoutMs: number = Number.POSITIVE_INFINITY): Promise<boolean> {
+  async yieldToStarving(waitMaxMs: number = Number.POSITIVE_INFINITY): Promise<boolean> {
     const contention = this.#contention;
     if (this.#client.clock.nowMs() < contention.ignoreUntilMs) return false;
     const { isClaimed } = contention;
@@ -165,15 +179,26 @@ export class GuardedWrite {
       contention.release ??= this.#waitForRelease().finally(() => {
         contention.release = undefined;
       });
-      const late = new Deferred<void>();
-      // This timer also keeps the process alive, which the shared wait does not.
-      const waitMaxMs = Math.min(Math.max(timeoutMs / 2, 0), claimTtlMax * 1_000);
-      const timer = this.#client.clock.after(waitMaxMs, () => late.resolve());
-      await Promise.race([contention.release, late.promise]);
-      timer.cancel();
+      const wait: Wait = { late: new Deferred(), untilMs: Number.POSITIVE_INFINITY };
+      this.#wait = wait;
+      // The timer also keeps the process alive, which the shared wait does not.
+      this.limitWait(Math.min(waitMaxMs, claimTtlMax * 1_000));
+      await Promise.race([contention.release, wait.late.promise]);
+      wait.timer?.cancel();
+      this.#wait = undefined;
     }
     this.countWrite();
     return isClaimed;
+  }
+
+  /** Ends a wait that is in progress within `waitMaxMs`. */
+  limitWait(waitMaxMs: number): void {
+    const wait = this.#wait;
+    const { clock } = this.#client;
+    if (wait === undefined || clock.nowMs() + waitMaxMs >= wait.untilMs) return;
+    wait.untilMs = clock.nowMs() + waitMaxMs;
+    wait.timer?.cancel();
+    wait.timer = clock.after(Math.max(waitMaxMs, 0), () => wait.late.resolve());
   }
 
   /** Counts a write that does not wait, and checks for a claim in the background if that is due. */
@@ -193,17 +218,17 @@ export class GuardedWrite {
     this.#attemptStartedMs = nowMs;
     this.#conflicts += 1;
     this.#contention.countedSinceMs = Number.POSITIVE_INFINITY;
-    if (this.#conflicts >= conflictsMax) this.#claim(this.#attemptMinMs);
+    if (this.#conflicts >= conflictsMax) this.#claim(attemptsPerClaim * this.#attemptMinMs);
   }
 
   /** Requests priority unless this write has it already. Each request is a write, and a transaction can have many claims. */
   ensureClaim(attemptMs: number): void {
-    if (this.#client.clock.nowMs() >= this.#claimedUntilMs) this.#claim(attemptMs);
+    if (this.#client.clock.nowMs() >= this.#claimedUntilMs) this.#claim(attemptsPerTransactionClaim * attemptMs);
   }
 
-  /** Requests priority for a writer whose attempts take `attemptMs`. */
-  #claim(attemptMs: number): void {
-    const neededTtl = Math.ceil((attemptsPerClaim * attemptMs) / 1_000);
+  /** Requests priority for about `durationMs`. */
+  #claim(durationMs: number): void {
+    const neededTtl = Math.ceil(durationMs / 1_000);
     const claimTtl = Math.min(Math.max(neededTtl, claimTtlMin), claimTtlMax);
     this.#contention.claimTtl = claimTtl;
     // The claim is requested after every conflict: it may have expired, or been released by its
@@ -279,7 +304,8 @@ export class GuardedWrite {
 
   /**
    * Revokes a claim that outlived a leader, because its holder may have crashed along with that
-   * member. A holder that is still running claims again after its next conflict.
+   * member. A holder that is still running claims again: an update after its next conflict, and a
+   * transaction once its TTL has passed.
    */
   #isLive({ grantedTTL, header }: LeaseTimeToLiveResponse): boolean {
     const term = header?.raftTerm ?? 0;

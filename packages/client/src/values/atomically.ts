@@ -78,8 +78,8 @@ export async function atomically<T, Kind extends string = 'real'>(
     // Reads are always safe to retry.
     const reading: CallOptions = retry === 'never' ? { ...call, retry: 'safe' } : call;
     const keys = [...new Set(prefetch.map(keyOf))];
-    const remainingMs = remainingTimeOf(space, parsed);
-    const run: TransactionRun<T> = { body, isolation, prefetch: keys, call, reading, remainingMs };
+    const waitMaxMs = waitLimitOf(space, parsed);
+    const run: TransactionRun<T> = { body, isolation, prefetch: keys, call, reading, waitMaxMs };
     // The callback may be blocked on something that ignores the signal. Its writes are then
     // discarded.
     return readOnly ? runReadOnly(space, run) : unlessAborted(runUntilCommitted(space, run), signal);
@@ -94,8 +94,8 @@ const atomicNames: OptionTable<AtomicOptions> = {
   ...limitNames,
 };
 
-/** The time that a call is assumed to have left if its signal may stand for a timeout. */
-const unknownRemainingMs = 200;
+/** The longest wait for a claim if the call's signal may stand for a short timeout. */
+const signalWaitMs = 100;
 
 /** The parsed arguments of a call. */
 interface TransactionRun<T> {
@@ -104,14 +104,15 @@ interface TransactionRun<T> {
   readonly prefetch: readonly Key[];
   readonly call: CallOptions & { readonly signal: AbortSignal };
   readonly reading: CallOptions;
-  /** Returns the time until the caller gives up, which limits the wait for other writers. */
-  readonly remainingMs: () => number;
+  /** Returns how long a commit may wait for other writers now. */
+  readonly waitMaxMs: () => number;
 }
 
-function remainingTimeOf({ clock }: Space, { timeoutMs, signal }: Limits): () => number {
-  if (timeoutMs === undefined) return () => (signal === undefined ? Number.POSITIVE_INFINITY : unknownRemainingMs);
-  const deadlineMs = clock.nowMs() + timeoutMs;
-  return () => deadlineMs - clock.nowMs();
+/** All waits of a call end in the first half of its timeout, because waiters then conflict with each other. */
+function waitLimitOf({ clock }: Space, { timeoutMs, signal }: Limits): () => number {
+  if (timeoutMs === undefined) return () => (signal === undefined ? Number.POSITIVE_INFINITY : signalWaitMs);
+  const untilMs = clock.nowMs() + timeoutMs / 2;
+  return () => untilMs - clock.nowMs();
 }
 
 async function runReadOnly<T>(space: Space, { body, prefetch, call, reading }: TransactionRun<T>): Promise<T> {
@@ -125,7 +126,7 @@ async function runReadOnly<T>(space: Space, { body, prefetch, call, reading }: T
 }
 
 async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promise<T> {
-  const { body, isolation, prefetch, call, reading, remainingMs } = run;
+  const { body, isolation, prefetch, call, reading, waitMaxMs } = run;
   const { signal } = call;
   const guard = space.kv.turns.guardTransaction(space);
   let turn: Turn | undefined;
@@ -142,14 +143,14 @@ async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promi
         known = emptySnapshot;
         continue;
       }
-      if (guard.mayHaveToYield()) await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes, remainingMs());
+      if (guard.mayHaveToYield()) await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes, waitMaxMs());
       const conflict = await attempt.commit(call);
       if (conflict === undefined) return value.returned;
       guard.conflict(attempt.causeOf(conflict, failed), attempt.prefixes);
       failed = attempt;
       known = conflict;
       if (turn !== undefined) continue;
-      turn = await space.kv.turns.take(attempt.keys, { clock: space.clock, signal });
+      turn = await guard.untimed(space.kv.turns.take(attempt.keys, { clock: space.clock, signal }));
       // A callback that hangs must not delay other transactions after its timeout.
       signal.addEventListener('abort', release);
       if (turn.hasWaited) known = await fetchSnapshot(space, [...conflict.pairs.keys()], reading);

@@ -8,6 +8,7 @@ import { Deferred, isThenable, type Key, keyFromBytes, keyToBytes, TransientMap,
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { callerAccess } from '../calls/caller-access.ts';
+import type { GuardedWrite } from '../calls/starvation-guard.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
@@ -86,6 +87,8 @@ interface Queue<Base> {
   readonly updates: PendingUpdate<Base>[];
   /** Where new updates find this queue, if it accepts any. */
   listedIn: Queues<Base> | undefined;
+  /** The write of the current batch, behind whose wait for a claim new updates must not time out. */
+  write?: GuardedWrite;
 }
 
 /** Queues by full key. An entry exists only while the key is being updated. */
@@ -155,6 +158,7 @@ export class ValueUpdates<Base> {
     const queue = this.#ownQueues?.get(fullKey) ?? queues.get(fullKey);
     if (queue !== undefined) {
       queue.updates.push(waiting);
+      if (waiting.timeoutMs !== undefined) queue.write?.limitWait(waiting.timeoutMs / 2);
       return;
     }
     const begun = { fullKey, updates: [waiting], listedIn: queues };
@@ -204,9 +208,10 @@ export class ValueUpdates<Base> {
   async #commitBatch(batch: Batch<Base>, known: KeyState | undefined): Promise<KeyState | undefined> {
     const key = keyToBytes(batch.key);
     const guard = this.#space.kv.turns.guard(this.#space, batch.key);
+    batch.queue.write = guard;
     refill(batch);
     try {
-      const hasWaited = await guard.yieldToStarving(shortestTimeoutMs(batch.changes));
+      const hasWaited = await guard.yieldToStarving(shortestTimeoutMs(batch.changes) / 2);
       if (hasWaited) refill(batch);
       for (let current = hasWaited ? undefined : known; ; ) {
         const call = longestTimeout(batch.changes);

@@ -296,7 +296,7 @@ export class Values<Base> {
     ...extra: never[]
   ): Promise<boolean> {
     checkArgumentCount('touch(key, options)', extra);
-    const parsed = parseStrictOptions('put', options ?? noOptions, createNames);
+    const parsed = parseStrictOptions('touch', options ?? noOptions, createNames);
     checkTtl(parsed.ttl);
     return (await writeValue(this.#space, key, keepValue, parsed, compare.version(key, '>', 0))) !== undefined;
   }
