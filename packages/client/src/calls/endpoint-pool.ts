@@ -206,13 +206,11 @@ export abstract class EndpointPool {
     this.wake(outcome === 'refused' ? connection : undefined);
   }
 
-  /** Interrupts the streams on the earlier sockets of an endpoint that cannot be dialed. */
+  /** Interrupts the streams on the earlier sockets of an endpoint that cannot be dialed. They may hold its last connection slots. */
   #interruptStreams(dialer: Dialer): void {
-    const hasOther = this.dialers.some(({ isConnected }) => isConnected);
-    const isLost = ({ kind, isMonitored }: Flight): boolean => kind === 'stream' && (hasOther || !isMonitored);
     const reason = (): RpcError => unreachable(dialer, 'the member is not responding');
     for (const connection of this.connections)
-      if (connection.dialer === dialer) connection.flights.interrupt(isLost, reason);
+      if (connection.dialer === dialer) connection.flights.interrupt(({ kind }) => kind === 'stream', reason);
   }
 
   #backOff(dialer: Dialer): void {

@@ -174,7 +174,9 @@ describe.each([[['x:1']], [['x:1', 'y:1']]])('behind the balancers %j', (endpoin
       cluster.client.watch('k');
       await cluster.clock.run(4_000);
       cluster.faults.set('a:1', fault);
-      await cluster.clock.run(limitMs);
+      // An idle client keeps its only connection, and waits for one trial at a time.
+      const waitsForTrials = endpoints.length === 1 && fault === 'vanished' && unluckyDials > 0;
+      await cluster.clock.run(waitsForTrials ? 17_000 : limitMs);
       expect(cluster.endpointsOf('Watch').at(-1)).toBe('b:1');
       await cluster.clock.run(30_000);
       expect(cluster.connections.filter(({ isFinished }) => !isFinished)).toHaveLength(endpoints.length);
@@ -364,6 +366,33 @@ test('fast calls cause no probes, and an idle client has no timer', async () => 
   const { clock, client } = cluster;
   for (let i = 0; i < 10; i++, await clock.run(600)) await clock.settle(client.kv.put('k', 'v'));
   expect([cluster.endpointsOf('Check'), clock.timerCount]).toEqual([[], 0]);
+});
+
+describe('an endpoint that accepts no further connection', () => {
+  async function watching(): Promise<FaultyCluster> {
+    const cluster = await new FaultyCluster(['a:1']).connect();
+    cluster.client.watch('k');
+    await cluster.clock.run(100);
+    cluster.handshakeMs = 600_000;
+    return cluster;
+  }
+
+  test('an idle client keeps its connection through a pause', async () => {
+    const cluster = await watching();
+    const { clock, client, connections } = cluster;
+    connections[0]!.stall(6_000);
+    await clock.run(11_000);
+    await clock.settle(client.kv.get('k', {}, { timeoutMs: 100 }));
+    expect([cluster.endpointsOf('Watch'), connections[0]!.isFinished]).toEqual([['a:1'], false]);
+  });
+
+  test('a replaced connection frees its slot, although it has a watch', async () => {
+    const { clock, client, connections } = await watching();
+    connections[0]!.stall(400);
+    await rejection(clock, client.kv.get('k', {}, { timeoutMs: 300 }));
+    await clock.run(2_500);
+    expect(connections[0]!.isFinished).toBe(true);
+  });
 });
 
 describe('stalled connections', () => {

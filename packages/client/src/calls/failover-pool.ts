@@ -123,9 +123,9 @@ export class FailoverPool extends EndpointPool {
     return connection.connect(this.#options.dialTimeoutMs, undefined);
   }
 
-  #open(dialer: Dialer): Connection {
+  #open(dialer: Dialer, isTrial = false): Connection {
     const { open, dialTimeoutMs } = this.#options;
-    const channel = open(dialer.endpoint);
+    const channel = open(dialer.endpoint, isTrial);
     const probes = this.dialers.includes(dialer) ? new Probes(channel, dialTimeoutMs) : undefined;
     const connection = new Connection(dialer, channel, probes);
     if (dialer.connection !== undefined && connection.probes !== undefined) connection.mark('avoided');
@@ -156,7 +156,7 @@ export class FailoverPool extends EndpointPool {
   async #dialTrial(dialer: Dialer, timeoutMinMs = 0): Promise<Connection | undefined> {
     let trial: Connection | undefined;
     try {
-      trial = this.#open(dialer);
+      trial = this.#open(dialer, true);
       await trial.connect(Math.max(this.#options.dialTimeoutMs, timeoutMinMs), undefined);
       if (trial.channel.isConnected) return trial;
     } catch (error) {
@@ -286,8 +286,9 @@ export class FailoverPool extends EndpointPool {
     if (connection.state === 'retired' && connection.isUnreachableSince(sentMs - silenceMaxMs)) return 'unreachable';
     const result = await probes.leader();
     connection.expectResponse(this.clock.nowMs());
-    if (result === 'timedOut' && connection.isSilentSince(sentMs)) this.stalled(connection);
-    else this.responded(connection);
+    if (result !== 'timedOut' || !connection.isSilentSince(sentMs)) this.responded(connection);
+    // The only connection of an idle client is kept until a trial connection serves.
+    else if (this.dialers.length > 1 || connection.flights.all.some(isShortCall)) this.stalled(connection);
     if (result === 'timedOut') return connection.isUnreachableSince(sentMs) ? 'unreachable' : 'slow';
     const health = result === 'serving' && kind === 'read' ? await probes.read(this.#options.credentials()) : result;
     if (health === 'serving' && kind === 'read') this.#outage = undefined;
@@ -297,6 +298,10 @@ export class FailoverPool extends EndpointPool {
   #dialIfDue(dialer: Dialer): void {
     if (dialer.downUntilMs <= this.clock.nowMs() && !this.isClosed) this.dial(dialer);
   }
+}
+
+function isShortCall({ kind }: Flight): boolean {
+  return kind !== 'stream' && kind !== 'parked';
 }
 
 function isFault(health: Health): health is Fault {

@@ -10,8 +10,8 @@ interface Address {
 const lastOrders = new WeakMap<Endpoint, readonly Address[]>();
 
 /**
- * Keeps the resolver's order for the first dial, and if `isReconnect` says that a working connection
- * was lost. Any other dial starts at the address after the previous one's, in sorted order, because a
+ * Keeps the resolver's order for the first dial, and if `isReconnect` says that a connection was
+ * lost or is being replaced. Any other dial starts at the address after the previous one's, in sorted order, because a
  * DNS server's own rotation could otherwise cancel this one.
  */
 export function arrangeAddresses(

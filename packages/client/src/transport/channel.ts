@@ -88,5 +88,5 @@ export interface AttemptListener {
   failed(failure: unknown): Promise<unknown>;
 }
 
-/** Creates a channel without connecting it. */
-export type OpenChannel = (endpoint: Endpoint) => Channel;
+/** Creates a channel without connecting it. A trial looks for a better member, so it should start at another address of the name. */
+export type OpenChannel = (endpoint: Endpoint, isTrial?: boolean) => Channel;

@@ -22,16 +22,16 @@ import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from '
 /** Returns a transport based on @grpc/grpc-js, for the client's `transport` option. */
 export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
   const settings = settingsOf(options);
-  return (endpoint) => new LazyChannel(() => grpcChannel(endpoint, settings));
+  return (endpoint, isTrial) => new LazyChannel(() => grpcChannel(endpoint, settings, isTrial));
 }
 
 /**
  * Loads grpc-js and creates a channel. Rejects with TypeError for an invalid proxy, and with Error
  * for invalid certificates.
  */
-export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings): Promise<Channel> {
+export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings, isTrial = false): Promise<Channel> {
   const grpc = await import('@grpc/grpc-js');
-  return new GrpcChannel(grpc, endpoint, settings, await credentialsFor(grpc, endpoint, settings));
+  return new GrpcChannel(grpc, endpoint, settings, await credentialsFor(grpc, endpoint, settings), isTrial);
 }
 
 class GrpcChannel implements Channel {
@@ -51,6 +51,7 @@ class GrpcChannel implements Channel {
     endpoint: Endpoint,
     settings: TransportSettings,
     currentCredentials: () => GrpcJs.ChannelCredentials,
+    isTrial: boolean,
   ) {
     this.#grpc = grpc;
     this.#endpoint = endpoint;
@@ -59,10 +60,9 @@ class GrpcChannel implements Channel {
     this.#isSecure = isSecure(endpoint, settings);
     const options = {
       ...channelOptions(endpoint, settings),
-      ...(dialedEndpoints.has(endpoint) ? shuffledAddresses : {}),
+      ...(isTrial ? shuffledAddresses : {}),
       ...(proxy === undefined ? {} : throughProxy(proxy, endpoint)),
     };
-    dialedEndpoints.add(endpoint);
     this.#open = (credentials) =>
       new GrpcConnections(() => new grpc.Client(grpcTarget(proxy ?? endpoint), credentials, options));
     this.#currentCredentials = currentCredentials;
@@ -251,8 +251,6 @@ function callOptions({ timeoutMs }: Attempt): GrpcCallOptions {
  */
 const placeholderServerName = 'ip-address.invalid';
 
-/** A further channel to one of these replaces a faulty one, so it should not start at the same address. */
-const dialedEndpoints = new WeakSet<Endpoint>();
 const shuffledAddresses: ChannelOptions = {
   'grpc.service_config': JSON.stringify({ loadBalancingConfig: [{ pick_first: { shuffleAddressList: true } }] }),
 };

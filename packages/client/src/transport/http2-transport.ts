@@ -20,7 +20,12 @@ import { isSecure, type TlsOptions, type TransportSettings } from './transport-o
 const connectTimeoutMs = 20_000;
 
 /** Creates a channel. Throws if the certificates are invalid. */
-export function http2Channel(endpoint: Endpoint, settings: TransportSettings, connector?: Connector): Http2Channel {
+export function http2Channel(
+  endpoint: Endpoint,
+  settings: TransportSettings,
+  connector?: Connector,
+  isTrial = false,
+): Http2Channel {
   const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
   const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
   const options = {
@@ -36,14 +41,17 @@ export function http2Channel(endpoint: Endpoint, settings: TransportSettings, co
   };
   // A client does not limit the memory of responses that it has requested.
   const limits = { ...h2Limits, heldBytesMax: Number.POSITIVE_INFINITY };
+  let dials = 0;
   return new Http2Channel(endpoint, {
     clock: systemClock,
     keepalive: { intervalMs: keepaliveTimeMs, timeoutMs: keepaliveTimeoutMs },
-    connect: (events, wasReady) =>
-      connectH2(
-        { ...options, ...events, arrangeAddresses: (found) => arrangeAddresses(endpoint, found, wasReady) },
+    connect: (events, wasReady) => {
+      const rotates = dials++ === 0 ? isTrial : !wasReady;
+      return connectH2(
+        { ...options, ...events, arrangeAddresses: (found) => arrangeAddresses(endpoint, found, !rotates) },
         limits,
-      ),
+      );
+    },
     explain: (reason, error) => explain(endpoint, tls !== undefined, reason, error),
   });
 }

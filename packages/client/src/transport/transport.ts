@@ -22,11 +22,11 @@ export interface OwnerSocket {
 /** Returns the default transport, which also knows how to dial `owner`. Throws TypeError for invalid certificates. */
 export function defaultTransport(options: GrpcOptions, owner?: OwnerSocket): OpenChannel {
   const settings = settingsOf(options);
-  return (endpoint) =>
+  return (endpoint, isTrial) =>
     new LazyChannel(async () => {
-      if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings);
+      if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings, isTrial);
       const { http2Channel } = await import('./http2-transport.ts');
-      return http2Channel(endpoint, settings, endpoint.host === owner?.address ? owner.connector : undefined);
+      return http2Channel(endpoint, settings, endpoint.host === owner?.address ? owner.connector : undefined, isTrial);
     });
 }
 
