@@ -185,13 +185,22 @@ function checkNodeFirst({ format }, bundle) {
 /**
  * Replaces the named imports of built-ins. An import evaluates every lazy getter of a built-in, so that
  * `node:http` loads undici. A name that an old Node.js lacks would also fail before the version check.
+ *
+ * The built-ins that tests commonly stub become namespace imports, which stubs do not change. Otherwise,
+ * a chunk that loads on first use would keep the stub that is installed at that moment.
  */
 function requireBuiltIns({ format }, bundle) {
   if (format !== 'es') return;
   const namedImport = /^import (?:(\S+), )?\{ (.*) \} from "(node:.*)";$/gm;
   rewriteChunks('require the built-ins', bundle, namedImport, ([, whole, names, module]) => {
+    const pattern = `{ ${names.replaceAll(' as ', ': ')} }`;
+    if (/^node:(?:fs|net|dns|tls)\b/.test(module)) {
+      const namespace = module.replaceAll(/\W/g, '$');
+      const defaultImport = whole === undefined ? '' : `${whole}, `;
+      return `import ${defaultImport}* as ${namespace} from "${module}"; const ${pattern} = ${namespace};`;
+    }
     const builtIn = `builtIn$("${module}")`;
-    return `const ${whole === undefined ? '' : `${whole} = ${builtIn}, `}{ ${names.replaceAll(' as ', ': ')} } = ${builtIn};`;
+    return `const ${whole === undefined ? '' : `${whole} = ${builtIn}, `}${pattern} = ${builtIn};`;
   });
   for (const chunk of Object.values(bundle))
     if (chunk.code.includes('builtIn$(')) chunk.code = builtInLoader + chunk.code;
