@@ -6,9 +6,8 @@
 const mebibyte = 1024 ** 2;
 /** The reserve per key, which covers the tombstone of a key of typical length. */
 const reservePerKeyBytes = 80;
-/** The fraction of the volume that the reserve and the WAL's files take together, at most. */
+/** Limits as fractions of the capacity. */
 const reserveFractionMax = 0.25;
-/** The working space as a fraction of the capacity. */
 const workingFraction = 0.125;
 const workingBytesMax = 64 * mebibyte;
 /** The WAL holds a closed, an active and a preallocated segment. */
@@ -143,9 +142,7 @@ function reservesOf({ copyBytes, fileBytes, freeBytes, keyCount, segmentBytes }:
     Math.min(workingSegments * segmentBytes + mebibyte, capacityBytes / 2),
     floorBytes,
   );
-  const walBytes = workingSegments * segmentBytes;
-  const reserveBytesMax = reserveFractionMax * (capacityBytes + walBytes) - walBytes;
-  const wantedBytes = Math.min(workingBytes + reservePerKeyBytes * keyCount, reserveBytesMax);
+  const wantedBytes = Math.min(workingBytes + reservePerKeyBytes * keyCount, reserveFractionMax * capacityBytes);
   return { reserveBytes: Math.max(wantedBytes, workingBytes), workingBytes, floorBytes };
 }
 

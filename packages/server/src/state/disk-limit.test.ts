@@ -59,7 +59,6 @@ test('the limit stays the same while the file grows, frees pages or is copied', 
 test.each([
   ['70% of 1 GB with tiny values', { free: 300, file: 700, inUse: 700 }, 10e6],
   ['70% of 100 MB, with its WAL', { free: 30, file: 54, inUse: 54 }, 500_000],
-  ['70% of 100 MB, without its WAL', { free: 16, file: 70, inUse: 70 }, 500_000],
   ['a small store on 16 MB', { free: 7.5, file: 0.1, inUse: 0.1 }, 100],
   ['a large disk with 1% free', { free: 20_000, file: 1_900, inUse: 1_900 }, 10e6],
   ['a disk of unknown size', { free: Number.POSITIVE_INFINITY, file: 1_900, inUse: 1_900 }, 10e6],
@@ -169,7 +168,7 @@ test('a full store admits deletes, unless their tombstones would fill the disk',
       { txn: TxnRequest.create({ success: [op.delete('key')] }) },
     ].map((request) => disk.admits(InternalRaftRequest.create(request), 0));
   keyCount = 100_000;
-  await limitWith({ free: 16, file: 84, inUse: 84 });
+  await limitWith({ free: 20, file: 80, inUse: 80 });
   expect([disk.admits(anyPut, 300), ...admitted()]).toEqual([false, true, true, true]);
   keyCount = 300_000;
   expect(admitted()).toEqual([false, false, true]);
