@@ -202,6 +202,24 @@ test('transactions that conflict after a wait for a claim do not wait again unti
   expect(cluster.state).toEqual({ n: '30' });
 });
 
+test('a transaction whose attempts become slower still gets its turn', async () => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  cluster.onGrant = (id, ttl) => void clock.after(ttl * 1_000, () => cluster.endLease(id));
+  const writer = cluster.client();
+  let runs = 0;
+  let isDone = false;
+  void atomically(cluster.client(), async (atomic) => {
+    await increment(atomic, ['n']);
+    await sleep(clock, ++runs <= 2 ? 300 : 2_000);
+  }).then(() => {
+    isDone = true;
+  });
+  for (let i = 0; !isDone && clock.nowMs() < 60_000; i++, await clock.run(100))
+    await clock.settle(updates('n')(writer, i));
+  expect(isDone).toBe(true);
+});
+
 test('an update waits for a claim for only half of its timeout', async () => {
   const cluster = new MiniCluster();
   void starve(cluster, cluster.client(), hang);

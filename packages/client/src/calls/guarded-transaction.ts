@@ -35,7 +35,7 @@ export class GuardedTransaction {
   readonly #claimed = new Set<Key>();
   #conflicts = 0;
   #attemptStartedMs: number;
-  #attemptMinMs = Number.POSITIVE_INFINITY;
+  #lastAttemptMs = Number.POSITIVE_INFINITY;
   #hasEnded = false;
 
   constructor(guard: StarvationGuard, client: ClaimClient, namespace: Key) {
@@ -78,7 +78,9 @@ export class GuardedTransaction {
   /** Records a failed attempt, which read the ranges under `prefixes`. */
   conflict({ modified, moved }: ConflictCause, prefixes: readonly Key[]): void {
     const nowMs = this.#client.clock.nowMs();
-    this.#attemptMinMs = Math.min(this.#attemptMinMs, nowMs - this.#attemptStartedMs);
+    // A single slow attempt may be due to an outage, but two in a row show that the callback has become slower.
+    const attemptMs = Math.min(this.#lastAttemptMs, nowMs - this.#attemptStartedMs);
+    this.#lastAttemptMs = nowMs - this.#attemptStartedMs;
     this.#attemptStartedMs = nowMs;
     this.#guard.commits.recordContention(nowMs);
     if (++this.#conflicts < conflictsMax || this.#hasEnded) return;
@@ -89,7 +91,7 @@ export class GuardedTransaction {
       // Only a plain write or a large commit misses the claim on its key, so the other commits need not wait.
       this.#addClaims(this.#directoryNames(modified, 'large'));
     }
-    for (const name of this.#claimed) this.#writeOf(name).ensureClaim(this.#attemptMinMs);
+    for (const name of this.#claimed) this.#writeOf(name).ensureClaim(attemptMs);
   }
 
   /** Releases the claims. Later calls do nothing. */
