@@ -169,14 +169,15 @@ describe.each([[['x:1']], [['x:1', 'y:1']]])('behind the balancers %j', (endpoin
     ['vanished', 2, 12_000],
     ['oneWay', 0, 25_000],
   ] as const)('with a %s member and %i more dials to it', (fault, unluckyDials, limitMs) => {
+    // Until a call times out, a client keeps its only connection, and waits for one trial at a time.
+    const waitingLimitMs = endpoints.length === 1 && fault === 'vanished' && unluckyDials > 0 ? 17_000 : limitMs;
+
     test('the watch of an idle client moves, and the old connections close', async () => {
       const cluster = await behindBalancers(unluckyDials);
       cluster.client.watch('k');
       await cluster.clock.run(4_000);
       cluster.faults.set('a:1', fault);
-      // An idle client keeps its only connection, and waits for one trial at a time.
-      const waitsForTrials = endpoints.length === 1 && fault === 'vanished' && unluckyDials > 0;
-      await cluster.clock.run(waitsForTrials ? 17_000 : limitMs);
+      await cluster.clock.run(waitingLimitMs);
       expect(cluster.endpointsOf('Watch').at(-1)).toBe('b:1');
       await cluster.clock.run(30_000);
       expect(cluster.connections.filter(({ isFinished }) => !isFinished)).toHaveLength(endpoints.length);
@@ -186,7 +187,7 @@ describe.each([[['x:1']], [['x:1', 'y:1']]])('behind the balancers %j', (endpoin
       const { clock, client, faults } = await behindBalancers(unluckyDials);
       await clock.settle(client.kv.put('k', 'v'));
       faults.set('a:1', fault);
-      const call = { timeoutMs: limitMs };
+      const call = { timeoutMs: waitingLimitMs };
       const outcome = await clock.outcome(
         Promise.all([client.kv.get('k', {}, call), client.kv.put('k', 'v', {}, call)]),
       );
@@ -377,10 +378,11 @@ describe('an endpoint that accepts no further connection', () => {
     return cluster;
   }
 
-  test('an idle client keeps its connection through a pause', async () => {
+  test.each([0, 1])('a client with %i calls keeps its connection through a pause', async (calls) => {
     const cluster = await watching();
     const { clock, client, connections } = cluster;
     connections[0]!.stall(6_000);
+    if (calls > 0) void client.kv.get('k');
     await clock.run(11_000);
     await clock.settle(client.kv.get('k', {}, { timeoutMs: 100 }));
     expect([cluster.endpointsOf('Watch'), connections[0]!.isFinished]).toEqual([['a:1'], false]);

@@ -287,8 +287,8 @@ export class FailoverPool extends EndpointPool {
     const result = await probes.leader();
     connection.expectResponse(this.clock.nowMs());
     if (result !== 'timedOut' || !connection.isSilentSince(sentMs)) this.responded(connection);
-    // The only connection of an idle client is kept until a trial connection serves.
-    else if (this.dialers.length > 1 || connection.flights.all.some(isShortCall)) this.stalled(connection);
+    // A client's only connection is kept until a trial connection serves.
+    else if (this.dialers.length > 1) this.stalled(connection);
     if (result === 'timedOut') return connection.isUnreachableSince(sentMs) ? 'unreachable' : 'slow';
     const health = result === 'serving' && kind === 'read' ? await probes.read(this.#options.credentials()) : result;
     if (health === 'serving' && kind === 'read') this.#outage = undefined;
@@ -298,10 +298,6 @@ export class FailoverPool extends EndpointPool {
   #dialIfDue(dialer: Dialer): void {
     if (dialer.downUntilMs <= this.clock.nowMs() && !this.isClosed) this.dial(dialer);
   }
-}
-
-function isShortCall({ kind }: Flight): boolean {
-  return kind !== 'stream' && kind !== 'parked';
 }
 
 function isFault(health: Health): health is Fault {

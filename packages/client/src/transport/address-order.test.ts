@@ -32,3 +32,12 @@ test('continues after an address that has disappeared', () => {
 test('reconnects in the order of the resolver', () => {
   expect(dials(['bac', 'bac'], true)).toEqual(['bac', 'bac']);
 });
+
+test('continues the rotation after a reconnect', () => {
+  const endpoint = parseEndpoint('members:2379');
+  const found = [...'abc'].map((address) => ({ address, family: 4 }));
+  const firsts = [true, false, true, false].map(
+    (isReconnect) => arrangeAddresses(endpoint, found, isReconnect)[0]!.address,
+  );
+  expect(firsts.join('')).toBe('abac');
+});

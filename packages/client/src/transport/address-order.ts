@@ -21,7 +21,8 @@ export function arrangeAddresses(
 ): readonly Address[] {
   const previous = lastOrders.get(endpoint);
   const order = previous === undefined || isReconnect ? found : rotated(found, previous);
-  lastOrders.set(endpoint, order);
+  // A reconnect must not restart the rotation, or trials would reach only the second address.
+  if (previous === undefined || !isReconnect) lastOrders.set(endpoint, order);
   return order;
 }
 
