@@ -74,10 +74,12 @@ export class Connection {
   flightsAtResponse = 0;
   readonly #probes: Probes | undefined;
   #state: ConnectionState = 'serving';
-  /** Start time of the first call since the last response, or undefined if there was none. */
+  /** Start time of the first call or probe since the last response, or undefined if there was none. */
   #pendingSinceMs: number | undefined;
   /** The channel's count of bytes at that time. */
   #bytesRead: number | undefined;
+  /** Start time of the first call since the last response. Probes do not count. */
+  #calledSinceMs: number | undefined;
   #isClosed = false;
 
   constructor(dialer: Dialer, channel: Channel, probes?: Probes) {
@@ -106,13 +108,14 @@ export class Connection {
 
   connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     this.dialId = ++this.dialer.dials;
-    this.#pendingSinceMs = undefined;
+    this.responded();
     return this.channel.connect(timeoutMs, signal);
   }
 
   /** Registers an attempt, which the caller must end. */
   begin(kind: FlightKind, { only, sentMs, bytes }: Departure): Flight {
     this.expectResponse(sentMs);
+    this.#calledSinceMs ??= sentMs;
     return new Flight(this.flights, kind, sentMs, only === undefined && this.probes !== undefined, bytes.length);
   }
 
@@ -126,9 +129,15 @@ export class Connection {
 
   responded(): void {
     this.#pendingSinceMs = undefined;
+    this.#calledSinceMs = undefined;
   }
 
-  /** Returns true if a call has been waiting since `sinceMs` or longer, and nothing has responded. */
+  /** Returns true if a call was sent at or before `sinceMs`, and after the last response. */
+  hasCalledBy(sinceMs: number): boolean {
+    return this.#calledSinceMs !== undefined && this.#calledSinceMs <= sinceMs;
+  }
+
+  /** Returns true if a call or a probe has been waiting since `sinceMs` or longer, and nothing has responded. */
   isSilentSince(sinceMs: number): boolean {
     return this.#pendingSinceMs !== undefined && this.#pendingSinceMs <= sinceMs;
   }

@@ -378,11 +378,15 @@ describe('an endpoint that accepts no further connection', () => {
     return cluster;
   }
 
-  test.each([0, 1])('a client with %i calls keeps its connection through a pause', async (calls) => {
+  test.each([
+    ['no call', undefined],
+    ['a call at its start', 0],
+    ['a call after a probe has timed out', 5_500],
+  ])('a client keeps its connection through a pause with %s', async (_, callAfterMs) => {
     const cluster = await watching();
     const { clock, client, connections } = cluster;
     connections[0]!.stall(6_000);
-    if (calls > 0) void client.kv.get('k');
+    if (callAfterMs !== undefined) clock.after(callAfterMs, () => void client.kv.get('k'));
     await clock.run(11_000);
     await clock.settle(client.kv.get('k', {}, { timeoutMs: 100 }));
     expect([cluster.endpointsOf('Watch'), connections[0]!.isFinished]).toEqual([['a:1'], false]);

@@ -108,8 +108,10 @@ export class FailoverPool extends EndpointPool {
 
   protected override connectionOf(dialer: Dialer, nowMs: number): Connection | undefined {
     const { connection, downUntilMs } = dialer;
-    const isStalled = connection?.isSilentSince(nowMs - this.#options.dialTimeoutMs - 1) === true;
-    if (isStalled && downUntilMs <= nowMs) this.stalled(connection);
+    const sinceMs = nowMs - this.#options.dialTimeoutMs - 1;
+    const isSilent = connection?.isSilentSince(sinceMs) === true && downUntilMs <= nowMs;
+    // An unanswered probe does not cost a client its only connection.
+    if (isSilent && (this.dialers.length > 1 || connection.hasCalledBy(sinceMs))) this.stalled(connection);
     return super.connectionOf(dialer, nowMs);
   }
 
