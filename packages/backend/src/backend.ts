@@ -163,7 +163,7 @@ export interface CopySpace {
   readonly gapBytes?: number;
   /**
    * Set if the caller limits writes to the free space. While no view is open, the copy then has to
-   * leave only this much free at its start, and half of it afterward.
+   * leave only this much free at its start, and half of it afterward. Neither half exceeds the bytes in use.
    */
   readonly reserveBytes?: number | undefined;
 }

@@ -65,7 +65,7 @@ export interface DiskBudget {
   readonly workingBytes: number | undefined;
   /** Whether the working space is free, which an estimate of the store's gaps needs. */
   readonly canEstimate: boolean;
-  /** The largest copy that fits. A small one may use part of the working space. */
+  /** The largest copy that fits. A small one may use the working space, if it leaves twice its own size. */
   readonly copyBytesMax: number;
   /** The largest size of a file that only speeds up the member. */
   readonly optionalFileBytesMax: number;
@@ -127,7 +127,7 @@ export function diskBudgetOf(usage: DiskUsage, previous?: DiskBudget): DiskBudge
     canCompact: availableBytes >= mebibyte,
     workingBytes: Number.isFinite(freeBytes) ? workingBytes : undefined,
     canEstimate: freeBytes > workingBytes,
-    copyBytesMax: Math.max(freeBytes - workingBytes, (freeBytes - workingBytes / 2) / 2),
+    copyBytesMax: Math.max(freeBytes - workingBytes, freeBytes / 3),
     optionalFileBytesMax: fileFraction * freeBytes,
     logWindowBytesMax: Math.max(fileFraction * freeBytes, mebibyte),
     usableBytes,

@@ -55,6 +55,29 @@ test.for([{}, { shared: true, thread: true }])(
   },
 );
 
+test('an emptied store shrinks its file, although the disk has too little space for writes', canMount, async () => {
+  const { lines, stderr } = await onVolume(
+    {},
+    `const unshrunk = { ...options, tuning: { autoDefrag: false } };
+    const db = await open(unshrunk);
+    await Promise.all(Array.from({ length: 210 }, (_, i) => db.text.put('doc/' + i, 'x'.repeat(100_000))));
+    const { header } = await db.kv.delete('doc/', { prefix: true });
+    await db.kv.compact(header.revision, { physical: true });
+    await db.close();
+    // A restart releases old WAL segments, which would otherwise make space for the copy.
+    await (await open(unshrunk)).close();
+    leaveFree(6 * 2 ** 20);`,
+    `const db = await open(options);
+    const isShrunk = async () => (await db.maintenance.status()).dbSize < 2 ** 20;
+    for (let i = 0; i < 200 && !(await isShrunk()); i++) await new Promise((resolve) => setTimeout(resolve, 100));
+    console.log(await isShrunk());
+    await db.text.put('key', 'x'.repeat(200_000));
+    await db.close();
+    console.log('continued');`,
+  );
+  expect(lines, stderr).toEqual(['true', 'continued']);
+});
+
 test('a store without a logger warns of another program, and open says how much space it needs', canMount, async () => {
   const { lines, stderr } = await onVolume(
     {},
