@@ -186,15 +186,18 @@ function checkNodeFirst({ format }, bundle) {
  * Replaces the named imports of built-ins. An import evaluates every lazy getter of a built-in, so that
  * `node:http` loads undici. A name that an old Node.js lacks would also fail before the version check.
  *
- * The built-ins that tests commonly stub become namespace imports, which stubs do not change. Otherwise,
- * a chunk that loads on first use would keep the stub that is installed at that moment.
+ * In chunks that `quorate` does not import statically, the built-ins that tests commonly stub become namespace
+ * imports, which stubs do not change. Such a chunk would otherwise keep the stub that is installed when it loads.
  */
 function requireBuiltIns({ format }, bundle) {
   if (format !== 'es') return;
   const namedImport = /^import (?:(\S+), )?\{ (.*) \} from "(node:.*)";$/gm;
-  rewriteChunks('require the built-ins', bundle, namedImport, ([, whole, names, module]) => {
+  const eagerFiles = new Set(['quorate.js']);
+  // The iteration also visits what it adds.
+  for (const file of eagerFiles) for (const imported of bundle[file]?.imports ?? []) eagerFiles.add(imported);
+  rewriteChunks('require the built-ins', bundle, namedImport, ([, whole, names, module], { fileName }) => {
     const pattern = `{ ${names.replaceAll(' as ', ': ')} }`;
-    if (/^node:(?:fs|net|dns|tls)\b/.test(module)) {
+    if (!eagerFiles.has(fileName) && /^node:(?:fs|net|dns|tls)\b/.test(module)) {
       const namespace = module.replaceAll(/\W/g, '$');
       const defaultImport = whole === undefined ? '' : `${whole}, `;
       return `import ${defaultImport}* as ${namespace} from "${module}"; const ${pattern} = ${namespace};`;

@@ -60,6 +60,18 @@ test('code that loads on first use does not keep the stub of a built-in', async 
   expect(await outputOf('--input-type=module', '-e', program)).toBe('0\n');
 });
 
+test('a standalone member uses a function of fs that was replaced before the import', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const program = `import fs from 'node:fs';
+    import { mock } from 'node:test';
+    const spy = mock.method(fs, 'open');
+    const { open } = await import('quorate');
+    await (await open({ dataDir: process.argv[1] })).close();
+    console.log(spy.mock.calls.some(({ arguments: [path] }) => path.includes('/wal/')));`;
+  expect(await outputOf('--input-type=module', '-e', program, directory)).toBe('true\n');
+});
+
 test('with `thread`, only the worker loads lmdb', async () => {
   expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([
     ['client', 'server'],
