@@ -27,7 +27,8 @@ afterEach(async () => {
 });
 
 test(`a follower catches up after ${writes} writes while the leader keeps serving`, async () => {
-  const cluster = await KvdCluster.start(3);
+  // By default, the leader would retain enough of its log to send no snapshot.
+  const cluster = await KvdCluster.start(3, ['--kept-log-bytes', '0']);
   open.cluster = cluster;
   const leader = await leaderOf(cluster);
   const follower = cluster.members.find((member) => member !== leader)!;
