@@ -185,7 +185,7 @@ export const client: readonly Bug[] = [
     {
       id: 'unresponsive-member-gets-calls',
       fault: 'Calls are still routed to an unresponsive member, and each one times out.',
-      from: 'if (isStalled && downUntilMs <= nowMs) this.stalled(connection);',
+      from: 'if (isSilent && (this.dialers.length > 1 || connection.hasCalledBy(sinceMs))) this.stalled(connection);',
       to: '',
     },
   ]),
