@@ -7,6 +7,7 @@ import { appendFileSync, chmodSync, mkdirSync, readFileSync, rmSync, writeFileSy
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
+import { requireBuiltIns, writeBuiltInLoader } from './built-ins.mjs';
 import { chunkName, groupBySetups, sourceOf } from './chunks.mjs';
 import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
@@ -44,11 +45,6 @@ const nodeCheck = `{
 		throw new Error(\`quorate needs Node.js ${nodeMin} or newer, this is \${process.version}\`);
 }`;
 
-/** Only Node.js 21 and early 22 lack `getBuiltinModule`. A bundle may have neither `require` nor `import.meta`. */
-const builtInLoader = `import node_module from "node:module";
-const builtIn$ = process.getBuiltinModule ?? Reflect.apply(node_module.createRequire, undefined, [process.execPath]);
-`;
-
 /** Plugins shared by all bundles. They edit the finished chunks, in this order. */
 const plugins = [
   { name: 'old-node', generateBundle: checkNodeFirst },
@@ -61,6 +57,7 @@ const plugins = [
 
 rmSync(output, { recursive: true, force: true });
 await writeModules();
+writeBuiltInLoader(output);
 // A running process of 0.13.0 imports this chunk under its former name.
 writeFileSync(join(output, 'client2.js'), "export * from './rpc-client.js';\n");
 // One of 0.14.0 or older expects the exports of this chunk under the name `t`.
@@ -180,31 +177,4 @@ function checkNodeFirst({ format }, bundle) {
     const entry = bundle[`${name}.${format === 'es' ? 'js' : 'cjs'}`];
     entry.code = `${nodeCheck}\n${entry.code}`;
   }
-}
-
-/**
- * Replaces the named imports of built-ins. An import evaluates every lazy getter of a built-in, so that
- * `node:http` loads undici. A name that an old Node.js lacks would also fail before the version check.
- *
- * In chunks that `quorate` does not import statically, the built-ins that tests commonly stub become namespace
- * imports, which stubs do not change. Such a chunk would otherwise keep the stub that is installed when it loads.
- */
-function requireBuiltIns({ format }, bundle) {
-  if (format !== 'es') return;
-  const namedImport = /^import (?:(\S+), )?\{ (.*) \} from "(node:.*)";$/gm;
-  const eagerFiles = new Set(['quorate.js']);
-  // The iteration also visits what it adds.
-  for (const file of eagerFiles) for (const imported of bundle[file]?.imports ?? []) eagerFiles.add(imported);
-  rewriteChunks('require the built-ins', bundle, namedImport, ([, whole, names, module], { fileName }) => {
-    const pattern = `{ ${names.replaceAll(' as ', ': ')} }`;
-    if (!eagerFiles.has(fileName) && /^node:(?:fs|net|dns|tls)\b/.test(module)) {
-      const namespace = module.replaceAll(/\W/g, '$');
-      const defaultImport = whole === undefined ? '' : `${whole}, `;
-      return `import ${defaultImport}* as ${namespace} from "${module}"; const ${pattern} = ${namespace};`;
-    }
-    const builtIn = `builtIn$("${module}")`;
-    return `const ${whole === undefined ? '' : `${whole} = ${builtIn}, `}${pattern} = ${builtIn};`;
-  });
-  for (const chunk of Object.values(bundle))
-    if (chunk.code.includes('builtIn$(')) chunk.code = builtInLoader + chunk.code;
 }

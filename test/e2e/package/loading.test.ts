@@ -43,21 +43,22 @@ test('a standalone member loads no network stack', async () => {
   expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server']]);
 });
 
-test('code that loads on first use does not keep the stub of a built-in', async () => {
-  const [port] = await freePorts(1);
-  const program = `import { mock } from 'node:test';
-    import net from 'node:net';
-    import { Client, open } from 'quorate';
-    const endpoints = ['http://127.0.0.1:${port}'];
-    const member = await open({ inMemory: true, listenClientUrls: endpoints });
-    const count = (timeoutMs, client = new Client({ endpoints })) =>
-      client.text.count('', { timeoutMs }).finally(() => client.close());
-    mock.method(net, 'connect', () => { throw new Error('stubbed'); });
-    await count(1_000).catch(() => {});
+const socketModules = ['net', 'tls'];
+
+test.for(socketModules)('a client does not keep a stub of %s.connect', async (module) => {
+  const program = `const { Client } = await import('quorate/client');
+    mock.method(builtIn, 'connect', () => { throw new Error('stubbed'); });
+    await connectWith(Client, 1_000);
     mock.restoreAll();
-    console.log(await count(10_000));
-    await member.close();`;
-  expect(await outputOf('--input-type=module', '-e', program)).toBe('0\n');
+    console.log(await connectWith(Client, 10_000));`;
+  expect(await outputOfConnecting(module, program)).toBe('true\n');
+});
+
+test.for(socketModules)('a client calls a wrapper of %s.connect that precedes the import', async (module) => {
+  const program = `const wrapper = mock.method(builtIn, 'connect');
+    const { Client } = await import('quorate/client');
+    console.log(await connectWith(Client, 10_000), wrapper.mock.callCount() > 0);`;
+  expect(await outputOfConnecting(module, program)).toBe('true true\n');
 });
 
 test('a standalone member uses a function of fs that was replaced before the import', async () => {
@@ -179,6 +180,27 @@ async function clusterOptions(): Promise<object> {
 
 async function outputOf(...args: string[]): Promise<string> {
   return (await promisify(execFile)(process.execPath, args, { cwd: root })).stdout;
+}
+
+/** Runs a program in which `connectWith` reports whether a new client reaches a listener before its call times out. */
+function outputOfConnecting(module: string, program: string): Promise<string> {
+  const setup = `import { once } from 'node:events';
+    import { createServer } from 'node:net';
+    import { mock } from 'node:test';
+    import builtIn from 'node:${module}';
+    // This variable would select grpc-js.
+    delete process.env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH;
+    async function connectWith(Client, timeoutMs) {
+      const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
+      await once(server, 'listening');
+      const client = new Client({ endpoints: ['${module === 'tls' ? 'https' : 'http'}://127.0.0.1:' + server.address().port] });
+      const call = client.text.count('', { timeoutMs }).catch(() => false);
+      const isReached = await Promise.race([call, once(server, 'connection').then(() => true)]);
+      client.close();
+      server.close();
+      return isReached;
+    }`;
+  return outputOf('--input-type=module', '-e', `${setup}\n${program}`);
 }
 
 /** Runs a program, and returns the parts that each thread has loaded. Threads without any are left out. */
