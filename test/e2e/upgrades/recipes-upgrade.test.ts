@@ -17,6 +17,8 @@ import { KvdCluster } from '../../support/servers/kvd-process.ts';
 import { releasedBuild } from '../../support/upgrades/released.ts';
 
 const soon = { timeout: 30_000 };
+/** A backlog takes hundreds of sequential writes, which a busy host can slow down twentyfold. */
+const afterBacklog = { timeout: 150_000 };
 const everySecond = { cron: '* * * * * *', missed: 'all' } as const;
 const keep = { keepResultMs: 600_000 };
 const range = (from: number, count: number): number[] => Array.from({ length: count }, (_, i) => from + i);
@@ -116,7 +118,7 @@ for (const [version, commit] of releases) {
         }),
       );
       for (const { lease } of lostWorkers) await db.lease.revoke(lease);
-      await expect.poll(() => queues.old.counts(), soon).toEqual(noJobs);
+      await expect.poll(() => queues.old.counts(), afterBacklog).toEqual(noJobs);
       await Promise.all(workers.map((worker) => worker.close()));
       expect([done.sort((a, b) => a - b), busy.size]).toEqual([range(-4, 204), 2]);
     });
@@ -166,7 +168,7 @@ for (const [version, commit] of releases) {
     test('a schedule runs each time once, across the upgrade and a rolling deploy', async () => {
       const oldSchedule = oldScheduler.schedule(oldClient, 'tick', everySecond, run);
       const newSchedule = scheduler.schedule(newClient, 'tick', everySecond, run);
-      await expect.poll(() => runs.at(-1)! * 1_000, soon).toBeGreaterThan(Date.now() + 1_000);
+      await expect.poll(() => runs.at(-1)! * 1_000, afterBacklog).toBeGreaterThan(Date.now() + 1_000);
       await oldSchedule.close();
       await twoMoreRuns();
       await newSchedule.close();
