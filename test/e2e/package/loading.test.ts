@@ -46,7 +46,7 @@ test('a standalone member loads no network stack', async () => {
 const socketModules = ['net', 'tls'];
 
 test.for(socketModules)('a client does not keep a stub of %s.connect', async (module) => {
-  const program = `const { Client } = await import('quorate/client');
+  const program = `const { Client } = await import('quorate');
     mock.method(builtIn, 'connect', () => { throw new Error('stubbed'); });
     await connectWith(Client, 1_000);
     mock.restoreAll();
@@ -56,9 +56,24 @@ test.for(socketModules)('a client does not keep a stub of %s.connect', async (mo
 
 test.for(socketModules)('a client calls a wrapper of %s.connect that precedes the import', async (module) => {
   const program = `const wrapper = mock.method(builtIn, 'connect');
-    const { Client } = await import('quorate/client');
+    const { Client } = await import('quorate');
     console.log(await connectWith(Client, 10_000), wrapper.mock.callCount() > 0);`;
   expect(await outputOfConnecting(module, program)).toBe('true true\n');
+});
+
+test.for(socketModules)('`quorate/client` calls a wrapper of %s.connect that follows the import', async (module) => {
+  const program = `const { Client } = await import('quorate/client');
+    const wrapper = mock.method(builtIn, 'connect');
+    console.log(await connectWith(Client, 10_000), wrapper.mock.callCount() > 0);`;
+  expect(await outputOfConnecting(module, program)).toBe('true true\n');
+});
+
+test('no chunk keeps a function of tls or http, which `quorate` does not copy', () => {
+  const names = readdirSync(join(root, 'dist'))
+    .filter((file) => file.endsWith('.js'))
+    .map((file) => readFileSync(join(root, 'dist', file), 'utf8'))
+    .flatMap((code) => code.match(/\{.*\}(?= = \S+exportsOf\("node:(?:tls|http)"\))/g) ?? []);
+  expect(names).toEqual(['{ STATUS_CODES }']);
 });
 
 test('a standalone member uses a function of fs that was replaced before the import', async () => {
@@ -66,6 +81,7 @@ test('a standalone member uses a function of fs that was replaced before the imp
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const program = `import fs from 'node:fs';
     import { mock } from 'node:test';
+    import 'quorate/client';
     const spy = mock.method(fs, 'open');
     const { open } = await import('quorate');
     await (await open({ dataDir: process.argv[1] })).close();

@@ -1,6 +1,6 @@
 /** Opens a plaintext or TLS client socket, and formats connection errors. */
 import { connect, type IpcNetConnectOpts, type Socket, type TcpNetConnectOpts } from 'node:net';
-// Read at each call, so that a stub that is installed when this file loads is not kept. See docs/internals/loading.md.
+// Its functions are read at each call, so that a test's stub is not kept. See docs/internals/loading.md.
 import nodeTls from 'node:tls';
 import { openSslReason } from '@quorate/base';
 import type { ConnectOptions } from '../../client-api.ts';
