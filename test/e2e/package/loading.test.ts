@@ -43,6 +43,23 @@ test('a standalone member loads no network stack', async () => {
   expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server']]);
 });
 
+test('code that loads on first use does not keep the stub of a built-in', async () => {
+  const [port] = await freePorts(1);
+  const program = `import { mock } from 'node:test';
+    import net from 'node:net';
+    import { Client, open } from 'quorate';
+    const endpoints = ['http://127.0.0.1:${port}'];
+    const member = await open({ inMemory: true, listenClientUrls: endpoints });
+    const count = (timeoutMs, client = new Client({ endpoints })) =>
+      client.text.count('', { timeoutMs }).finally(() => client.close());
+    mock.method(net, 'connect', () => { throw new Error('stubbed'); });
+    await count(1_000).catch(() => {});
+    mock.restoreAll();
+    console.log(await count(10_000));
+    await member.close();`;
+  expect(await outputOf('--input-type=module', '-e', program)).toBe('0\n');
+});
+
 const socketModules = ['net', 'tls'];
 
 test.for(socketModules)('a client does not keep a stub of %s.connect', async (module) => {
