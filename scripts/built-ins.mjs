@@ -6,13 +6,13 @@ import { rewriteChunks } from './rewrite.mjs';
 
 /**
  * `quorate` calls `copyExports` once its static imports have loaded, so that a chunk that loads later gets the functions of
- * that moment. Copying descriptors evaluates no lazy getter.
+ * that moment. `used` starts with the modules that only those chunks need. Copying descriptors evaluates no lazy getter.
  *
  * Only Node.js 21 and early 22 lack `getBuiltinModule`. A bundle may have neither `require` nor `import.meta`.
  */
 const loader = `import node_module from "node:module";
 export const load = process.getBuiltinModule ?? Reflect.apply(node_module.createRequire, undefined, [process.execPath]);
-const used = new Set(["node:dns", "node:dns/promises"]);
+const used = new Set(["node:dns", "node:dns/promises", "node:http", "node:stream/promises", "node:timers/promises", "node:tls"]);
 const copies = new Map();
 export function exportsOf(id) {
 	used.add(id);

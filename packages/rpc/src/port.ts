@@ -7,8 +7,7 @@
  * This module intercepts its connections.
  */
 import { once } from 'node:events';
-// Its functions are read at each call, so that a test's stub is not kept. See docs/internals/loading.md.
-import nodeHttp, { type IncomingMessage, type Server } from 'node:http';
+import { createServer, type IncomingMessage, type Server } from 'node:http';
 import type { AddressInfo, ListenOptions, Socket } from 'node:net';
 import type { Clock, Counter, Logger } from '@quorate/base';
 import { Deferred } from '@quorate/base';
@@ -103,7 +102,7 @@ export class Port {
     this.#options = options;
     this.#firstBytesTimeoutMs = options.firstBytesTimeoutMs ?? 10_000;
     this.#descriptors = new DescriptorGuard({ ...options, reserve: options.descriptorReserve ?? clientReserve });
-    this.#server = nodeHttp.createServer({
+    this.#server = createServer({
       ...upgradesOnly((request) => isWebSocket(request) && this.#services?.webSocket !== undefined),
       maxHeaderSize: h2Limits.headerListBytesMax,
       noDelay: true,

@@ -25,6 +25,8 @@ const parts = {
   undici: /^node:internal\/deps\/undici\//,
 };
 type Part = keyof typeof parts;
+/** The built-ins that `quorate` loads in order to copy their functions. */
+const copied: Part[] = ['tls', 'http'];
 
 const useStore = (options: string, more = ''): string => `import { open } from 'quorate';
   const db = await open(${options});
@@ -35,12 +37,12 @@ const useStore = (options: string, more = ''): string => `import { open } from '
 
 test('`quorate/client` loads only the client, and `quorate` adds the server', async () => {
   expect(await loadedBy("import 'quorate/client';")).toEqual([['client']]);
-  expect(await loadedBy("import 'quorate';")).toEqual([['client', 'server']]);
+  expect(await loadedBy("import 'quorate';")).toEqual([['client', 'server', ...copied]]);
 });
 
 test('a standalone member loads no network stack', async () => {
-  expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb']]);
-  expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server']]);
+  expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb', ...copied]]);
+  expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server', ...copied]]);
 });
 
 test('code that loads on first use does not keep the stub of a built-in', async () => {
@@ -85,12 +87,34 @@ test.for(socketModules)('`quorate/client` calls a wrapper of %s.connect that fol
   expect(await outputOfConnecting(module, program)).toBe('true true\n');
 });
 
-test('no chunk keeps a function of tls or http, which `quorate` does not copy', () => {
-  const names = readdirSync(join(root, 'dist'))
-    .filter((file) => file.endsWith('.js'))
-    .map((file) => readFileSync(join(root, 'dist', file), 'utf8'))
-    .flatMap((code) => code.match(/\{.*\}(?= = \S+exportsOf\("node:(?:tls|http)"\))/g) ?? []);
-  expect(names).toEqual(['{ STATUS_CODES }']);
+test.for(socketModules)('a client ignores a stub of %s.connect that follows the import', async (module) => {
+  const program = `const { Client } = await import('quorate');
+    mock.method(builtIn, 'connect', () => { throw new Error('stubbed'); });
+    console.log(await connectWith(Client, 10_000));`;
+  expect(await outputOfConnecting(module, program)).toBe('true\n');
+});
+
+test('a client port ignores a stub of http.createServer that follows the import', async () => {
+  const program = `import http from 'node:http';
+    import { mock } from 'node:test';
+    import { open } from 'quorate';
+    mock.method(http, 'createServer', () => { throw new Error('stubbed'); });
+    const db = await open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] });
+    console.log((await fetch('http://127.0.0.1:' + db.clientPorts[0] + '/health')).status);
+    await db.close();`;
+  expect(await outputOf('--input-type=module', '-e', program)).toBe('200\n');
+});
+
+test('`quorate` copies every built-in whose functions a chunk keeps', async () => {
+  const files = readdirSync(join(root, 'dist')).filter((file) => file.endsWith('.js'));
+  const ids = files
+    .filter((file) => !['kvd.js', 'testing.js'].includes(file))
+    .flatMap((file) => readFileSync(join(root, 'dist', file), 'utf8').match(/(?<=exportsOf\(")[^"]+/g) ?? []);
+  const program = `import 'quorate';
+    import { exportsOf, load } from './dist/${files.find((file) => file.startsWith('built-ins-'))}';
+    console.log(process.argv.slice(1).filter((id) => exportsOf(id) === load(id)));`;
+  expect(ids).toContain('node:tls');
+  expect(await outputOf('--input-type=module', '-e', program, ...new Set(ids))).toBe('[]\n');
 });
 
 test('a standalone member uses a function of fs that was replaced before the import', async () => {
@@ -108,7 +132,7 @@ test('a standalone member uses a function of fs that was replaced before the imp
 
 test('with `thread`, only the worker loads lmdb', async () => {
   expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([
-    ['client', 'server'],
+    ['client', 'server', ...copied],
     ['client', 'server', 'lmdb'],
   ]);
 });
@@ -116,9 +140,9 @@ test('with `thread`, only the worker loads lmdb', async () => {
 test('`shared` adds HTTP/2, and its client only if another handle is the owner', async () => {
   const options = '{ dataDir, shared: true, thread: true }';
   const worker = ['client', 'server', 'lmdb', 'h2 server'];
-  expect(await loadedBy(useStore(options))).toEqual([['client', 'server'], worker]);
+  expect(await loadedBy(useStore(options))).toEqual([['client', 'server', ...copied], worker]);
   expect(await loadedBy(useStore(options, `await (await open(${options})).close();`))).toEqual([
-    ['client', 'server', 'h2 client', 'tls'],
+    ['client', 'server', 'h2 client', ...copied],
     worker,
   ]);
 });
@@ -126,11 +150,11 @@ test('`shared` adds HTTP/2, and its client only if another handle is the owner',
 test('client ports and a cluster each load their own part of the network stack', async () => {
   const [port] = await freePorts(1);
   expect(await loadedBy(useStore("{ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] }"))).toEqual([
-    ['client', 'server', 'h2 server', 'ports', 'tls', 'http'],
+    ['client', 'server', 'h2 server', 'ports', ...copied],
   ]);
   const cluster = `{ members: { default: 'http://127.0.0.1:${port}' } }`;
   expect(await loadedBy(useStore(`{ inMemory: true, cluster: ${cluster} }`))).toEqual([
-    ['client', 'server', 'h2 client', 'h2 server', 'peers', 'fleet', 'tls', 'http'],
+    ['client', 'server', 'h2 client', 'h2 server', 'peers', 'fleet', ...copied],
   ]);
 });
 
@@ -158,7 +182,7 @@ test('no chunk imports a name from a built-in, which fails to link on a runtime 
 
 test('a store opens on a runtime without process.resourceUsage', async () => {
   const program = `delete process.resourceUsage; ${useStore('{ dataDir }').replace("import { open } from 'quorate'", "const { open } = await import('quorate')")}`;
-  expect(await loadedBy(program)).toEqual([['client', 'server', 'lmdb']]);
+  expect(await loadedBy(program)).toEqual([['client', 'server', 'lmdb', ...copied]]);
 });
 
 const withoutImports = ['{ inMemory: true }', '{ dataDir: process.argv[1], shared: true, thread: true }'];

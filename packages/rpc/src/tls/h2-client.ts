@@ -4,8 +4,13 @@
  */
 import { constants } from 'node:crypto';
 import { isIP } from 'node:net';
-// Its functions are read at each call, so that a test's stub is not kept. See docs/internals/loading.md.
-import nodeTls, { type ConnectionOptions, type SecureContext, type SecureContextOptions } from 'node:tls';
+import {
+  type ConnectionOptions,
+  checkServerIdentity,
+  createSecureContext,
+  type SecureContext,
+  type SecureContextOptions,
+} from 'node:tls';
 import { clientTrust, type PemFiles, perTrustPeriod } from './trust-anchors.ts';
 
 /**
@@ -17,7 +22,7 @@ export function h2ClientContexts(options: SecureContextOptions & PemFiles): () =
   // sockets.
   const secureOptions = constants.SSL_OP_NO_RENEGOTIATION;
   return perTrustPeriod(options, (wallMs) =>
-    nodeTls.createSecureContext({ ...options, ...clientTrust(options, wallMs), secureOptions }),
+    createSecureContext({ ...options, ...clientTrust(options, wallMs), secureOptions }),
   );
 }
 
@@ -40,7 +45,7 @@ export function h2ConnectOptions(
     secureContext,
     ALPNProtocols: ['h2'],
     rejectUnauthorized: verifies,
-    checkServerIdentity: (_, certificate) => nodeTls.checkServerIdentity(serverName, certificate),
+    checkServerIdentity: (_, certificate) => checkServerIdentity(serverName, certificate),
     // SNI does not allow IP addresses (RFC 6066, section 3).
     ...(isIP(serverName) === 0 ? { servername: serverName } : {}),
   };

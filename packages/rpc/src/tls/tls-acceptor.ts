@@ -5,8 +5,7 @@
  */
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
-// Its functions are read at each call, so that a test's stub is not kept. See docs/internals/loading.md.
-import nodeTls, { type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
+import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
 import { type Logger, openSslReason, plainAddress } from '@quorate/base';
 import { clientRejection, verificationFailure } from './client-rules.ts';
 import { contextOptionsOf } from './context-options.ts';
@@ -77,7 +76,7 @@ export class TlsAcceptor {
   #createServer(context: ContextOptions, wallMs: number): Server {
     const { settings, handshakeTimeoutMs } = this.#options;
     const trust = serverTrust(context, wallMs);
-    const server = nodeTls.createServer({
+    const server = createServer({
       ...context,
       ...trust.options,
       ALPNProtocols: ['h2', 'http/1.1'],

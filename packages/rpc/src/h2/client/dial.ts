@@ -1,7 +1,6 @@
 /** Opens a plaintext or TLS client socket, and formats connection errors. */
 import { connect, type IpcNetConnectOpts, type Socket, type TcpNetConnectOpts } from 'node:net';
-// Its functions are read at each call, so that a test's stub is not kept. See docs/internals/loading.md.
-import nodeTls from 'node:tls';
+import { connect as connectTls } from 'node:tls';
 import { openSslReason } from '@quorate/base';
 import type { ConnectOptions } from '../../client-api.ts';
 import { HostNames } from '../../host-names.ts';
@@ -20,7 +19,7 @@ export function dial(
   // A certificate cannot match a socket path, so verify against localhost.
   const secure = tls?.connectOptions(port === 0 ? 'localhost' : host);
   const open = (address: TcpNetConnectOpts | IpcNetConnectOpts): Socket =>
-    secure === undefined ? connect(address) : nodeTls.connect({ ...secure, ...address });
+    secure === undefined ? connect(address) : connectTls({ ...secure, ...address });
   if (port === 0) return open({ path: host }).setNoDelay(true);
   const names = new HostNames({}, options.arrangeAddresses);
   const autoSelectFamilyAttemptTimeout = options.connectTimeoutMs * attemptShare;
