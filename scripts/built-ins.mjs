@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { rewriteChunks } from './rewrite.mjs';
 
 /**
- * `quorate` calls `copyExports` once its static imports have loaded, so that a chunk that loads later gets the functions of
- * that moment. `used` starts with the modules that only those chunks need. Copying descriptors evaluates no lazy getter.
+ * `quorate` and `quorate/testing` call `copyExports` once their static imports have loaded, so that a chunk that loads later gets the
+ * functions of that moment. `used` starts with the modules that only those chunks need. Copying descriptors evaluates no lazy getter.
  *
  * Only Node.js 21 and early 22 lack `getBuiltinModule`. A bundle may have neither `require` nor `import.meta`.
  */
@@ -19,7 +19,8 @@ export function exportsOf(id) {
 	return copies.get(id) ?? load(id);
 }
 export function copyExports() {
-	for (const id of used) copies.set(id, Object.create(null, Object.getOwnPropertyDescriptors(load(id))));
+	for (const id of used)
+		if (!copies.has(id)) copies.set(id, Object.create(null, Object.getOwnPropertyDescriptors(load(id))));
 }
 `;
 const loaderFile = `built-ins-${createHash('sha256').update(loader).digest('hex').slice(0, 8)}.js`;
@@ -40,7 +41,15 @@ export function requireBuiltIns({ format }, bundle) {
     const namedImports = names && `{ ${names.replaceAll(' as ', ': ')} } = builtIns$.exportsOf(${id})`;
     return `const ${[defaultImport, namedImports].filter(Boolean).join(', ')};`;
   });
-  bundle['quorate.js'].code += '\nbuiltIns$.copyExports();';
+  rewriteChunks(
+    'require tls',
+    bundle,
+    /\bimport\("node:tls"\)/g,
+    () => 'Promise.resolve(builtIns$.exportsOf("node:tls"))',
+  );
+  for (const entry of ['quorate.js', 'testing.js']) bundle[entry].code += '\nbuiltIns$.copyExports();';
+  // This entry point copies nothing, so the client's connector must read its built-ins now.
+  bundle['grpc.js'].code += '\nimport "./rpc-client.js";';
   for (const chunk of Object.values(bundle).filter(({ code }) => code.includes('builtIns$.')))
     chunk.code = `import * as builtIns$ from "${chunk.fileName.includes('/') ? '..' : '.'}/${loaderFile}";\n${chunk.code}`;
 }

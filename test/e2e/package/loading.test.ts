@@ -9,6 +9,7 @@ import { build } from 'rolldown';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
+import { TestCa } from '../../support/security/certificates.ts';
 
 /** Recognizes each part by the source files in a chunk, or by the URL of any other script. */
 const parts = {
@@ -40,7 +41,7 @@ test('`quorate/client` loads only the client, and `quorate` adds the server', as
   expect(await loadedBy("import 'quorate';")).toEqual([['client', 'server', ...copied]]);
 });
 
-test('a standalone member loads no network stack', async () => {
+test('a standalone member loads no transport', async () => {
   expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb', ...copied]]);
   expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server', ...copied]]);
 });
@@ -94,6 +95,48 @@ test.for(socketModules)('a client ignores a stub of %s.connect that follows the 
   expect(await outputOfConnecting(module, program)).toBe('true\n');
 });
 
+test('`quorate/client` does not keep a stub that follows the import of `quorate/grpc`', async () => {
+  const program = `const { Client } = await import('quorate/client');
+    await import('quorate/grpc');
+    mock.method(builtIn, 'connect', () => { throw new Error('stubbed'); });
+    console.log(await connectWith(Client, 10_000));`;
+  expect(await outputOfConnecting('net', program)).toBe('true\n');
+});
+
+test('grpc-js verifies the host name despite a stub of tls.checkServerIdentity that follows the import', async () => {
+  const ca = new TestCa();
+  onTestFinished(() => ca.close());
+  const { cert, key } = ca.issue('member', { hosts: ['localhost'] });
+  // An import of `node:tls` would preserve the original function for all later imports.
+  const program = `import { createRequire } from 'node:module';
+    import { mock } from 'node:test';
+    import { Client, open } from 'quorate';
+    const [certFile, keyFile] = process.argv.slice(1);
+    const db = await open({ inMemory: true, listenClientUrls: ['https://127.0.0.1:0'], certFile, keyFile });
+    mock.method(createRequire(import.meta.url)('node:tls'), 'checkServerIdentity', () => undefined);
+    const client = new Client({ endpoints: ['https://127.0.0.1:' + db.clientPorts[0]] });
+    console.log(await client.text.count('', { timeoutMs: 3_000 }).catch(() => 'rejected'));
+    client.close();
+    const named = new Client({ endpoints: ['https://localhost:' + db.clientPorts[0]] });
+    console.log(await named.text.count('', { timeoutMs: 10_000 }));
+    named.close();
+    await db.close();`;
+  // This variable selects grpc-js.
+  const env = { ...process.env, GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: ca.cert };
+  const args = ['--input-type=module', '-e', program, cert, key];
+  expect((await promisify(execFile)(process.execPath, args, { cwd: root, env })).stdout).toBe('rejected\n0\n');
+});
+
+test('`quorate` does not keep a stub that follows the import of `quorate/testing`', async () => {
+  const program = `await import('quorate/testing');
+    const { exportsOf } = await import('./dist/${loaderFile()}');
+    mock.method(builtIn, 'connect');
+    await import('quorate');
+    mock.restoreAll();
+    console.log(exportsOf('node:net').connect === builtIn.connect);`;
+  expect(await outputOfConnecting('net', program)).toBe('true\n');
+});
+
 test('a client port ignores a stub of http.createServer that follows the import', async () => {
   const program = `import http from 'node:http';
     import { mock } from 'node:test';
@@ -106,12 +149,11 @@ test('a client port ignores a stub of http.createServer that follows the import'
 });
 
 test('`quorate` copies every built-in whose functions a chunk keeps', async () => {
-  const files = readdirSync(join(root, 'dist')).filter((file) => file.endsWith('.js'));
-  const ids = files
-    .filter((file) => !['kvd.js', 'testing.js'].includes(file))
+  const ids = readdirSync(join(root, 'dist'))
+    .filter((file) => file.endsWith('.js') && !['kvd.js', 'testing.js'].includes(file))
     .flatMap((file) => readFileSync(join(root, 'dist', file), 'utf8').match(/(?<=exportsOf\(")[^"]+/g) ?? []);
   const program = `import 'quorate';
-    import { exportsOf, load } from './dist/${files.find((file) => file.startsWith('built-ins-'))}';
+    import { exportsOf, load } from './dist/${loaderFile()}';
     console.log(process.argv.slice(1).filter((id) => exportsOf(id) === load(id)));`;
   expect(ids).toContain('node:tls');
   expect(await outputOf('--input-type=module', '-e', program, ...new Set(ids))).toBe('[]\n');
@@ -233,6 +275,10 @@ test('chunks read a CommonJS library from its default export, the only one in a 
 async function clusterOptions(): Promise<object> {
   const [port] = await freePorts(1);
   return { inMemory: true, cluster: { members: { default: `http://127.0.0.1:${port}` } } };
+}
+
+function loaderFile(): string {
+  return readdirSync(join(root, 'dist')).find((file) => file.startsWith('built-ins-'))!;
 }
 
 async function outputOf(...args: string[]): Promise<string> {
