@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { sourceOf } from './chunks.mjs';
 import { rewriteChunks } from './rewrite.mjs';
 
 /**
@@ -49,7 +50,9 @@ export function requireBuiltIns({ format }, bundle) {
   );
   for (const entry of ['quorate.js', 'testing.js']) bundle[entry].code += '\nbuiltIns$.copyExports();';
   // This entry point copies nothing, so the client's connector must read its built-ins now.
-  bundle['grpc.js'].code += '\nimport "./rpc-client.js";';
+  const dial = sourceOf('rpc', 'h2/client/dial.ts');
+  const connector = Object.values(bundle).find(({ moduleIds }) => moduleIds?.includes(dial));
+  bundle['grpc.js'].code += `\nimport "./${connector.fileName}";`;
   for (const chunk of Object.values(bundle).filter(({ code }) => code.includes('builtIns$.')))
     chunk.code = `import * as builtIns$ from "${chunk.fileName.includes('/') ? '..' : '.'}/${loaderFile}";\n${chunk.code}`;
 }
