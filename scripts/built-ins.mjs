@@ -9,10 +9,11 @@ import { rewriteChunks } from './rewrite.mjs';
  * `quorate` and `quorate/testing` call `copyExports` once their static imports have loaded, so that a chunk that loads later gets the
  * functions of that moment. `used` starts with the modules that only those chunks need. Copying descriptors evaluates no lazy getter.
  *
- * Only Node.js 21 and early 22 lack `getBuiltinModule`. A bundle may have neither `require` nor `import.meta`.
+ * Only Node.js 21 and early 22 lack `getBuiltinModule`, but it also bypasses `mock.module`. A bundle may have neither `require` nor `import.meta`.
  */
 const loader = `import node_module from "node:module";
-export const load = process.getBuiltinModule ?? Reflect.apply(node_module.createRequire, undefined, [process.execPath]);
+const needsRequire = !process.getBuiltinModule || process.execArgv?.includes("--experimental-test-module-mocks");
+export const load = needsRequire ? Reflect.apply(node_module.createRequire, undefined, [process.execPath]) : process.getBuiltinModule;
 const used = new Set(["node:dns", "node:dns/promises", "node:http", "node:stream/promises", "node:timers/promises", "node:tls"]);
 const copies = new Map();
 export function exportsOf(id) {
@@ -42,12 +43,7 @@ export function requireBuiltIns({ format }, bundle) {
     const namedImports = names && `{ ${names.replaceAll(' as ', ': ')} } = builtIns$.exportsOf(${id})`;
     return `const ${[defaultImport, namedImports].filter(Boolean).join(', ')};`;
   });
-  rewriteChunks(
-    'require tls',
-    bundle,
-    /\bimport\("node:tls"\)/g,
-    () => 'Promise.resolve(builtIns$.exportsOf("node:tls"))',
-  );
+  rewriteChunks('require tls', bundle, /\bimport\("node:tls"\)/g, 'Promise.resolve(builtIns$.exportsOf("node:tls"))');
   for (const entry of ['quorate.js', 'testing.js']) bundle[entry].code += '\nbuiltIns$.copyExports();';
   // This entry point copies nothing, so the client's connector must read its built-ins now.
   const dial = sourceOf('rpc', 'h2/client/dial.ts');

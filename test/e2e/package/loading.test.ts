@@ -137,6 +137,14 @@ test('`quorate` does not keep a stub that follows the import of `quorate/testing
   expect(await outputOfConnecting('net', program)).toBe('true\n');
 });
 
+test('a client uses a module mock of net that precedes the import', async () => {
+  const program = `const connect = mock.fn(builtIn.connect);
+    mock.module('node:net', { namedExports: { ...builtIn, connect } });
+    const { Client } = await import('quorate');
+    console.log(await connectWith(Client, 10_000), connect.mock.callCount() > 0);`;
+  expect(await outputOfConnecting('net', program, '--experimental-test-module-mocks')).toBe('true true\n');
+});
+
 test('a client port ignores a stub of http.createServer that follows the import', async () => {
   const program = `import http from 'node:http';
     import { mock } from 'node:test';
@@ -286,7 +294,7 @@ async function outputOf(...args: string[]): Promise<string> {
 }
 
 /** Runs a program in which `connectWith` reports whether a new client reaches a listener before its call times out. */
-function outputOfConnecting(module: string, program: string): Promise<string> {
+function outputOfConnecting(module: string, program: string, ...flags: string[]): Promise<string> {
   const setup = `import { once } from 'node:events';
     import { createServer } from 'node:net';
     import { mock } from 'node:test';
@@ -303,7 +311,7 @@ function outputOfConnecting(module: string, program: string): Promise<string> {
       server.close();
       return isReached;
     }`;
-  return outputOf('--input-type=module', '-e', `${setup}\n${program}`);
+  return outputOf(...flags, '--input-type=module', '-e', `${setup}\n${program}`);
 }
 
 /** Runs a program, and returns the parts that each thread has loaded. Threads without any are left out. */
