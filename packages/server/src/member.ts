@@ -61,7 +61,6 @@ import { ReadCacheHost, type ReadCacheHostOptions } from './services/read-cache-
 import { RecipeClient } from './services/recipe-client.ts';
 import { keyServices, type MemberServices } from './services/services.ts';
 import { markNewCluster, SessionServer } from './services/session-server.ts';
-import { WatchServer } from './services/watch-server.ts';
 import type { MemberData } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { AutoDefragmenter } from './state/auto-defragmenter.ts';
@@ -77,6 +76,7 @@ import { kvdAdvice, SpaceWatch } from './state/space-watch.ts';
 import type { StateMachine } from './state/state-machine.ts';
 import { StoreDefragmenter } from './state/store-defragmenter.ts';
 import { WriteQueues } from './state/write-queue.ts';
+import { WatchServer } from './watches/watch-server.ts';
 
 /** The lower layers. Each component's options type names those that it uses. */
 interface Layers {

@@ -107,7 +107,7 @@ export const auth: readonly Bug[] = [
       to: 'verified !== undefined ? ',
     },
   ]),
-  ...bugsIn('packages/server/src/services/watch-server.ts', usersTest, [
+  ...bugsIn('packages/server/src/watches/watch-server.ts', usersTest, [
     {
       id: 'watch-outlives-permission',
       fault: 'A watch continues after its user loses read permission for its keys.',

@@ -2,7 +2,7 @@
 import { type Bug, bugsIn } from '../bug.ts';
 
 const hubTest = 'packages/mvcc/src/watch/watch-hub.test.ts';
-const serverTest = 'packages/server/src/services/watch-server.test.ts';
+const serverTest = 'packages/server/src/watches/watch-server.test.ts';
 
 export const watches: readonly Bug[] = [
   ...bugsIn('packages/mvcc/src/watch/watch-hub.ts', hubTest, [
@@ -85,7 +85,7 @@ export const watches: readonly Bug[] = [
       to: '',
     },
   ]),
-  ...bugsIn('packages/server/src/services/watch-server.ts', serverTest, [
+  ...bugsIn('packages/server/src/watches/watch-server.ts', serverTest, [
     {
       id: 'last-part-promises-more',
       fault: 'The last fragment of a response claims that more follow, so the client hangs.',

@@ -34,17 +34,17 @@ import type { LocalReads } from '../consensus/local-reads.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import type { ReadDone } from '../consensus/read-index.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
+import { ExpensiveReads } from '../ranges/expensive-reads.ts';
+import { RangeServer } from '../ranges/range-server.ts';
+import { assertStreamable } from '../ranges/range-stream.ts';
+import { ReadTimes, type TimedReply } from '../ranges/read-times.ts';
+import { ReservedReply } from '../ranges/reserved-reply.ts';
+import type { ReadCall } from '../ranges/sliced-read.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { HistoryReaders } from '../state/history-readers.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import type { WriteCall } from '../state/write.ts';
 import type { WriteQueues } from '../state/write-queue.ts';
-import { ExpensiveReads } from './expensive-reads.ts';
-import { RangeServer } from './range-server.ts';
-import { assertStreamable } from './range-stream.ts';
-import { ReadTimes, type TimedReply } from './read-times.ts';
-import { ReservedReply } from './reserved-reply.ts';
-import type { ReadCall } from './sliced-read.ts';
 
 export interface KvServerOptions {
   readonly clock: Clock;

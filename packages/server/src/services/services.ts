@@ -16,6 +16,7 @@ import type { Access } from '../auth/access.ts';
 import type { LeaseServer } from '../leases/lease-server.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { DowngradeServer } from '../membership/downgrade-server.ts';
+import type { WatchServer } from '../watches/watch-server.ts';
 import type { AuthServer } from './auth-server.ts';
 import { waitingForTokens } from './auth-waiting.ts';
 import type { ElectionServer } from './election-server.ts';
@@ -24,7 +25,6 @@ import type { LockServer } from './lock-server.ts';
 import type { MaintenanceServer } from './maintenance-server.ts';
 import { replyWithRecipe } from './recipe-error.ts';
 import type { SessionServer } from './session-server.ts';
-import type { WatchServer } from './watch-server.ts';
 
 /** A member's service implementations. */
 export interface MemberServices {
