@@ -83,16 +83,18 @@ describe('HashKV', () => {
   });
 
   test('a compaction requested between two of its slices waits for it', async () => {
-    const f = await Fixture.open({ compaction: { batchLimit: 10_000 } });
-    for (let i = 0; i < 1500; i++) f.put(`k${i % 10}`, String(i));
+    const f = await Fixture.open();
+    for (let i = 0; i < 2500; i++) f.put(`k${i % 10}`, String(i));
     const expected = await f.clock.settle(f.store.hashKv(0));
-    const hashing = f.store.hashKv(0);
-    const compacting = f.store.compact(1400).done;
+    const versionCounts: number[] = [];
+    const hashing = f.store.hashKv(0, () => versionCounts.push(f.store.versionCount));
+    const compacting = f.store.compact(2400).done;
     const finished: string[] = [];
     await f.clock.settle(
       Promise.all([hashing.then(() => finished.push('hash')), compacting.then(() => finished.push('compaction'))]),
     );
     expect(await hashing).toEqual(expected);
+    expect(versionCounts).toEqual([2500, 2500, 2500]);
     expect(finished).toEqual(['hash', 'compaction']);
   });
 
