@@ -271,7 +271,7 @@ const compactRevision: Arbitrary<RevisionRef> = mostly(
 /**
  * Malformed and unusual protobuf fields: lengths past the end, unterminated varints, field number
  * 0, invalid wire types and groups. None encodes a known field with the wrong wire type; see
- * docs/internals/differences.md.
+ * docs/differences.md.
  */
 const malformedTails: readonly Text[] = [
   '\x0a',

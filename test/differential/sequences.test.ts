@@ -1,7 +1,7 @@
 /**
  * Runs random call sequences against kvd and a real etcd. Every response field, status, error
  * message and watch event must match. text.ts lists the values that are masked,
- * version-exceptions.ts the operations that are skipped, and docs/internals/differences.md the
+ * version-exceptions.ts the operations that are skipped, and docs/differences.md the
  * reasons for both.
  *
  * A failing sequence is shrunk and printed with both responses and a command that reproduces it.

@@ -1,6 +1,6 @@
 /**
  * Lists the operations and fields that are not compared when the reference etcd is older than the
- * version that kvd follows (3.7). Each is documented in docs/internals/differences.md.
+ * version that kvd follows (3.7). Each is documented in docs/differences.md.
  */
 import { AlarmRequestAlarmAction, AlarmType } from '@quorate/proto';
 import type { EtcdInstallation } from '../support/servers/etcd-process.ts';

@@ -6,7 +6,7 @@ import { KvdCluster, waitFor } from '../../support/servers/kvd-process.ts';
 
 const installation = installedEtcds().at(-1);
 
-/** Metrics of etcd that kvd does not have: docs/internals/differences.md has the reasons. */
+/** Metrics of etcd that kvd does not have: docs/differences.md has the reasons. */
 const absent = [
   /^go_/,
   /^promhttp_/,

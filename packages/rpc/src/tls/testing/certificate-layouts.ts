@@ -27,7 +27,7 @@ export interface CertificateLayout {
   readonly cert: string;
   readonly key: string;
   readonly etcd: Verdicts;
-  /** Differs from `etcd` only as docs/internals/differences.md describes. */
+  /** Differs from `etcd` only as docs/differences.md describes. */
   readonly quorate: Verdicts;
 }
 
