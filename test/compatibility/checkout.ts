@@ -11,7 +11,7 @@ import type { Release } from './releases.ts';
 const root = fileURLToPath(new URL('../../', import.meta.url));
 /** Matches the tests, their fakes and support files, and the pages and examples that they read. */
 export const takenFromRelease: RegExp =
-  /^(?:docs|examples)\/|^test\/.*\.(?:ts|mjs)$|^packages\/\w+\/src\/(?:.*\.test\.ts$|(?:.*\/)?testing\/)/;
+  /^README\.md$|^(?:docs|examples)\/|^test\/.*\.(?:ts|mjs)$|^packages\/\w+\/src\/(?:.*\.test\.ts$|(?:.*\/)?testing\/)/;
 const takenFromBuild = ['node_modules', 'dist', 'proto', 'packages/kvd/bin', 'packages/kvctl/bin'];
 
 /** Throws if git or the commit is missing. */

@@ -58,20 +58,21 @@ const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease'
 /** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
 export const releases: readonly Release[] = [
   {
-    version: '0.14.0',
-    commit: 'd4a212bf',
+    version: '0.15.0',
+    commit: '5591faff',
     files: {
       ...testsIn('packages/client/src', 'admin/auth:4 calls/login:14 calls/prefixing-caller:13 client:36 kv/txn:5'),
       ...testsIn('packages/client/src', 'leases/lease:27 locks/election:8 locks/lock-ticket:30 locks/mutex:21'),
-      ...testsIn('packages/client/src', 'locks/session:7 locks/with-lock:22 space/mirror:4 values/atomic-ranges:23'),
+      ...testsIn('packages/client/src', 'locks/session:7 locks/with-lock:22 space/mirror:4 values/atomic-ranges:25'),
       ...testsIn('packages/client/src', 'values/atomically:30 values/get-many:12 values/put-many:4'),
-      ...testsIn('packages/client/src', 'values/value-ranges:15 values/value-updates:37 values/values:36'),
+      ...testsIn('packages/client/src', 'values/value-ranges:31 values/value-updates:41 values/values:39'),
       ...testsIn('packages/client/src', 'watches/store-check:5 watches/watch:45'),
+      ...testsIn('packages/client/src', 'calls/guarded-transaction:23 values/atomic:6 values/listed-keys:10'),
       ...testsIn('packages/quorate/src', 'blocked-lock:2 contract/calls:648 contract/write-order:6 embedded-order:30'),
       ...testsIn('packages/quorate/src', 'quorate:53'),
-      ...testsIn('packages/recipes/src', 'cache:30 fastify-session:6 keyv:4 pubsub:15 queue:107 queue/controls:34'),
-      ...testsIn('packages/recipes/src', 'queue/history:36 rate-limiter:12 scheduler:46'),
-      ...testsIn('test', 'e2e/client/client-docs:46 e2e/client/quiet-watch:3 e2e/recipes/integrations:57'),
+      ...testsIn('packages/recipes/src', 'cache:30 fastify-session:14 keyv:4 pubsub:16 queue:107 queue/controls:34'),
+      ...testsIn('packages/recipes/src', 'queue/history:43 rate-limiter:12 scheduler:48'),
+      ...testsIn('test', 'e2e/client/client-docs:50 e2e/client/quiet-watch:3 e2e/recipes/integrations:57'),
       ...testsIn('test', 'e2e/recipes/scheduler:11'),
     },
     omitted: [
@@ -82,20 +83,17 @@ export const releases: readonly Release[] = [
       'sessions and cached values stay available while the leader is killed',
     ],
     renamed: { ...publicValues, ...publicOpen },
-    exceptions: [
-      {
-        test: 'an aborted scan or watch yields nothing more, but a canceled watch finishes its revision',
-        failure: 'instead of rejecting',
-        kind: 'corrected result',
-        reason: 'an aborted watch of values ended inside a transaction, and now finishes it as in 0.13.0',
-      },
-      ...['runs again', 'is paused'].map((how) => ({
-        test: `a completed job that does not fit into its handler's transaction uses no attempt if the worker ${how}`,
-        failure: 'expected { ready: +0, delayed: +0',
-        kind: 'corrected result' as const,
-        reason: 'the handler ran twice despite `attempts: 1`',
-      })),
-    ],
+    exceptions: [],
+  },
+  {
+    version: '0.14.0',
+    commit: 'd4a212bf',
+    files: {
+      ...testsIn('test', 'e2e/client/client-docs:46'),
+    },
+    omitted: [],
+    renamed: {},
+    exceptions: [],
   },
   {
     version: '0.13.0',

@@ -165,6 +165,7 @@ test.for([
   ['0.12.0', 'bb35fb4c'],
   ['0.13.0', '650738c3'],
   ['0.14.0', 'd4a212bf'],
+  ['0.15.0', '5591faff'],
 ] as const)(
   'a fleet of %s is upgraded one replica at a time under writes, and then hands a seat over',
   async ([, commit], { skip }) => {
