@@ -4,6 +4,9 @@
 . "${0%/*}/lib.bash"
 three
 kill -9 "${pids[1]}"
+# The killed member may have been the leader.
+serves 23000,23020 || wrong "the other members do not serve"
+SECONDS=0
 said=$(kvctl defrag --cluster 2>&1)
 [ $? = 0 ] && wrong "the exit code is 0 although a member was not defragmented"
 [ $SECONDS -lt 40 ] || wrong "it needs $SECONDS s"

@@ -14,7 +14,7 @@ const directory = fileURLToPath(new URL('./', import.meta.url));
 const deadlineMs = 120_000;
 /** This script saturates the CPUs for half a minute, so it starts first. */
 const longest = 'delete-250000-keys.sh';
-/** This script counts terms, so it runs alone: members that are starved of CPU split their votes. */
+/** This script counts elections, so it runs alone: a new leader that is starved of CPU would be replaced. */
 const exclusive = 'paused-leader.sh';
 
 /** The last line that a script prints, which is its verdict. */
@@ -33,9 +33,8 @@ async function run(script: string, { expect, skip, task }: TestContext): Promise
   expect(verdict).toBe('right');
 }
 
-// The scripts mostly wait for elections, timeouts and exits. One that misses a deadline on a busy
-// host is retried once.
-describe('what users do', { timeout: 2 * deadlineMs, retry: 1, ...needs('bash') }, () => {
+// The scripts mostly wait for elections, timeouts and exits. None is retried, because that would hide a race.
+describe('what users do', { timeout: 2 * deadlineMs, ...needs('bash') }, () => {
   const others = readdirSync(directory).filter((name) => name.endsWith('.sh') && ![longest, exclusive].includes(name));
   test.concurrent.for([longest, ...others])('%s', run);
   test.for([exclusive])('%s', run);

@@ -128,29 +128,28 @@ serves() {
 	JS
 }
 
-# fill BYTES COUNT: puts COUNT values of BYTES bytes to $endpoints, stopping at the first error.
+# fill BYTES COUNT: puts COUNT values of BYTES bytes to $endpoints.
 fill() {
-	js "$endpoints" "$@" <<-'JS'
+	js "$endpoints" "$@" <<-'JS' || wrong "the member does not accept the initial data"
 		import { Client } from 'quorate/client';
 		const [endpoint, bytes, count] = process.argv.slice(2);
 		const client = new Client({ endpoints: [endpoint] });
 		const value = 'x'.repeat(Number(bytes));
-		try {
-		  for (let i = 0; i < count; i++) await client.kv.put(`k${i}`, value, {}, { timeoutMs: 3000 });
-		} catch {}
+		for (let i = 0; i < count; i++) await client.kv.put(`k${i}`, value, {}, { timeoutMs: 30_000 });
 		process.exit(0);
 	JS
 }
 
-# find_leader: sets $leader, the position of the leader in $pids, and $term.
-find_leader() {
+# find_leader: waits for a leader. Sets $leader, its position in $pids, and $term.
+find_leader() { within 30 read_leader || wrong "the cluster has no leader"; }
+read_leader() {
 	read -r leader term < <(js "$all" <<-'JS'
 		import { Client } from 'quorate/client';
 		const endpoints = process.argv[2].split(',');
 		const client = new Client({ endpoints });
 		const states = await Promise.all(endpoints.map((one) => client.maintenance.status(one, { timeoutMs: 5000 })));
 		const leader = states.findIndex((state) => state.header.memberId === state.leader);
-		console.log(leader, states[leader]?.raftTerm);
+		if (leader !== -1) console.log(leader, states[leader].raftTerm);
 		process.exit(0);
 	JS
 	)

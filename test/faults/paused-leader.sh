@@ -4,7 +4,10 @@
 . "${0%/*}/lib.bash"
 three
 find_leader
-before=$term
+# Counts the elections that were won. Terms would also count a split vote, which Raft allows at any time.
+elections() { cat "$dir"/[abc].log | grep -c '"became leader"'; }
+before=$(elections)
+[ "$before" -gt 0 ] || wrong "the logs show no election"
 js "$all" <<'JS' &
 import { Client } from 'quorate/client';
 const client = new Client({ endpoints: process.argv[2].split(',') });
@@ -28,6 +31,7 @@ for ((n = 0; n < 20; n++)); do
 	done
 done
 find_leader
-[ $((term - before)) -le 1 ] || wrong "$((term - before)) elections for one pause"
+count=$(($(elections) - before))
+[ $count -le 1 ] || wrong "$count elections for one pause"
 [ "$largest" -lt 150000 ] || wrong "a member holds $((largest / 1000)) MB"
 right

@@ -12,8 +12,9 @@ rm "$dir/m.log"
 # Without capabilities, root is subject to normal file permissions.
 wrap=(setpriv --bounding-set=-all --inh-caps=-all)
 member m 23000
-serves 23000 8 && right
-ends "$pid" || wrong "it neither serves nor ends"
+has_settled() { has_ended "$pid" || serves 23000 3; }
+within 40 has_settled || wrong "it neither serves nor ends"
+has_ended "$pid" || right
 wait "$pid"
 rc=$?
 [ $rc = 139 ] && wrong "segmentation fault (exit code 139)"
