@@ -4,12 +4,13 @@
 #   KVCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379 deploy/backup.sh /var/backups/kvd
 #
 # Prefers the first endpoint that can reach a quorum. kvctl's environment variables apply, such as KVCTL_USER=root:password.
-# If the volume is full, deletes the oldest snapshots early, but never the last tested one. See "Nightly backups" in docs/backup.md.
+# If snapshots fill the volume, deletes the oldest snapshots early, but never the last tested one. See "Nightly backups" in docs/backup.md.
 set -eu
 directory=${1:?name the directory for backups}
 backup=$directory/kvd-$(date -u +%Y%m%d-%H%M%S).db
 untested=$directory/untested.db
 trial=$directory/trial
+keep_days=${KEEP_DAYS:-30}
 endpoints=$(echo "${KVCTL_ENDPOINTS:-http://127.0.0.1:2379}" | tr , ' ')
 
 main() {
@@ -18,7 +19,7 @@ main() {
   attempt || { lacked_space && free_space && attempt; } || exit 1
   echo "Snapshot saved at $backup"
   # systemd passes a symbolic link, which find follows only with -H. Only root can read lost+found.
-  find -H "$directory" -name lost+found -prune -o -name 'kvd-*.db' ! -name "${backup##*/}" -mtime +"${KEEP_DAYS:-30}" -exec rm {} +
+  find -H "$directory" -name lost+found -prune -o -name 'kvd-*.db' ! -name "${backup##*/}" -mtime +"$keep_days" -exec rm {} +
 }
 
 # Locks the directory itself, which needs no free space and leaves nothing behind after a kill.
@@ -90,14 +91,28 @@ free_space() {
   # The snapshot and its trial restore, each with a margin of 10%, and the trial's WAL.
   missing_kib=$((size_kib * 22 / 10 + 16384 - $(df -Pk "$directory/" | awk 'NR == 2 { print $4 }')))
   [ "$missing_kib" -gt 0 ] || return 1
-  selected=$(expendable_snapshots | first_totaling "$missing_kib") || {
-    echo "Error: a backup needs $missing_kib KiB more in $directory, and deleting older snapshots would not free that; enlarge the volume" >&2
+  if fills_volume; then
+    candidates=$(expendable_snapshots)
+    advice='deleting older snapshots would not free that; enlarge the volume'
+  else
+    candidates=$(expendable_snapshots | only_expired)
+    advice='other files have filled the volume; free up space, or give the backups their own volume'
+  fi
+  selected=$(printf '%s\n' "$candidates" | first_totaling "$missing_kib") || {
+    echo "Error: a backup needs $missing_kib KiB more in $directory, and $advice" >&2
     return 1
   }
   printf '%s\n' "$selected" | while IFS= read -r file; do
     echo "Warning: the volume is full, so deleting $file; enlarge the volume or lower KEEP_DAYS" >&2
     rm "$file" || exit 1
   done
+}
+
+# Succeeds if the directory holds at least 90% of the volume's used space. Otherwise, other files would take what is freed.
+fills_volume() {
+  own_kib=$(du -sk "$directory/" 2>/dev/null | cut -f 1)
+  used_kib=$(df -Pk "$directory/" | awk 'NR == 2 { print $3 }')
+  [ $((own_kib * 10)) -ge $((used_kib * 9)) ]
 }
 
 # Downloads a snapshot only to count its bytes, because the store's size includes the gaps in its pages.
@@ -125,6 +140,13 @@ expendable_snapshots() {
   done
 }
 
+# Copies the names of the expired snapshots, and of the untested one, from standard input.
+only_expired() {
+  while IFS= read -r file; do
+    if [ "$file" = "$untested" ]; then printf '%s\n' "$file"; else find "$file" -mtime +"$keep_days"; fi
+  done
+}
+
 # Lists the snapshots from newest to oldest, or in reverse with -r.
 snapshots() {
   ls -dt "$@" "$directory"/kvd-*.db 2>/dev/null || true
@@ -134,7 +156,7 @@ snapshots() {
 first_totaling() {
   remaining_kib=$1
   while IFS= read -r file; do
-    [ "$remaining_kib" -gt 0 ] || continue
+    [ "$remaining_kib" -gt 0 ] && [ -n "$file" ] || continue
     printf '%s\n' "$file"
     remaining_kib=$((remaining_kib - $(du -k "$file" | cut -f 1)))
   done

@@ -33,10 +33,11 @@ const kvctl = `#!/bin/sh
       [ ! -e "$5" ] && mkdir "$5.restoring" && step restore && mv "$5.restoring" "$5";;
     verify*) step verify;;
   esac`;
-/** Reports a volume with space for the trial's 16 MiB, and for $COPIES snapshots. */
+/** Reports a volume with space for the trial's 16 MiB, and for $COPIES snapshots. Other files take $OTHER_KIB. */
 const df = `#!/bin/sh
   echo header
-  echo volume 0 0 $((16384 + (\${COPIES:-100} - $(find "$BACKUPS" -type f | wc -l)) * 1024 + 512))`;
+  count=$(find "$BACKUPS" -type f ! -name '.*' | wc -l)
+  echo volume 0 $((count * 1024 + \${OTHER_KIB:-0})) $((16384 + (\${COPIES:-100} - count) * 1024 + 512))`;
 
 let root: string;
 let backups: string;
@@ -165,6 +166,29 @@ describe('backup.sh', needs('date'), () => {
       const { status, stderr } = backUp({ COPIES: '5' });
       expect([status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
       expect(stderr.match(/(?<=the volume is full.*kvd-)\dd/g)).toEqual(['5d', '4d']);
+    });
+
+    test('deletes no unexpired snapshot if other files have filled it', () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      const { status, stderr } = backUp({ COPIES: '5', OTHER_KIB: '1024' });
+      expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
+      expect(stderr).toMatch(/other files have filled the volume/);
+    });
+
+    test.each([
+      [[1, 2, 3, 40, 50], 0, ['1d', '2d', '3d', 'new']],
+      [[1, 2, 3, 4, 50], 1, ['1d', '2d', '3d', '4d', '50d', 'untested.db']],
+      [[40, 50, 60, 70, 80], 0, ['new']],
+    ])('deletes expired snapshots among %j, if that suffices despite other files', (ages, status, kept) => {
+      addSnapshots(ages);
+      expect([backUp({ COPIES: '5', OTHER_KIB: '100000' }).status, files()]).toEqual([status, kept]);
+    });
+
+    test('does not mistake a macOS metadata file for the newest snapshot', () => {
+      addSnapshots([1, 2, 3]);
+      writeFileSync(join(backups, '._kvd-1d.db'), '');
+      const { status } = backUp({ COPIES: '3', FAIL_AT: 'verify' });
+      expect([status, files()]).toEqual([1, ['._kvd-1d.db', '1d', 'untested.db']]);
     });
 
     test('keeps the last tested snapshot through a long run of failures', () => {
