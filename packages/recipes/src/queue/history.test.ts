@@ -309,20 +309,26 @@ describe('the history', () => {
     expect([kept, warnings]).toEqual([range(20).slice(2).reverse(), [expect.stringContaining('nearly full')]]);
   });
 
-  const onSmallDisk = (liveBytes: number): QueueCluster<unknown>['usage'] => ({
+  const onSmallDisk = (liveBytes: number, limitBytes = 100_000): QueueCluster<unknown>['usage'] => ({
     dbSizeInUse: liveBytes,
     dbSizeLive: liveBytes,
     dbSizeQuota: 1e9,
-    dbSizeDiskLimit: 100_000,
+    dbSizeDiskLimit: limitBytes,
   });
 
-  test('gives way at the limit of a small disk', async () => {
+  test.each([
+    ['at the limit of a small disk', onSmallDisk(99_000)],
+    ['just beyond the limit of a small disk', onSmallDisk(105_000)],
+    ['far beyond a quota that was lowered', { dbSizeInUse: 200_000, dbSizeLive: 200_000, dbSizeQuota: 100_000 }],
+  ])('gives way %s', async (_, usage) => {
     const warnings = captureWarnings();
-    expect([(await keptWith(onSmallDisk(99_000))).length, warnings.length]).toEqual([18, 1]);
+    expect([(await keptWith(usage)).length, warnings.length]).toEqual([18, 1]);
   });
 
   test.each([
     ['the disk of a store is only 95% full', onSmallDisk(95_000)],
+    ['other files have filled the disk', onSmallDisk(5_000, 1)],
+    ['it is smaller than the space that the disk lacks', onSmallDisk(1_050_000, 1_000_000)],
     ['old revisions fill the store', { dbSizeInUse: 100_000, dbSizeLive: 50_000, dbSizeQuota: 100_000 }],
     ['the server does not report its live data', { dbSizeInUse: 100_000, dbSizeQuota: 100_000 }],
     ['it is too small to matter', { dbSizeInUse: 1e9, dbSizeLive: 1e9, dbSizeQuota: 1e9 }],

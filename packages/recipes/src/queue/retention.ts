@@ -144,11 +144,14 @@ async function evictIfCrowded<Data>(context: WorkerContext<Data>, jobs: EndedJob
 /** Deleting keys does not help against old revisions, so only the size of the live data counts. */
 async function isCrowding<Data>({ db, keys }: WorkerContext<Data>): Promise<boolean> {
   try {
-    const { isLive, freeBytes, crowdedBytes } = await readUsage(db);
+    const { isLive, isDiskBound, freeBytes, crowdedBytes, reserveBytes } = await readUsage(db);
     if (!isLive || freeBytes >= crowdedBytes) return false;
+    // Writes stop at a disk's limit, so a store that is far beyond it has lost its space to other files.
+    const deficitBytes = isDiskBound ? -freeBytes : 0;
+    if (deficitBytes > reserveBytes) return false;
     const prefix = keys.list('completed');
     const estimates = await Promise.all([estimateBytes(db, prefix), estimateBytes(db, prefix, 'DESCEND')]);
-    return Math.max(...estimates) > eviction.fraction * crowdedBytes;
+    return Math.max(...estimates) > Math.max(eviction.fraction * crowdedBytes, deficitBytes);
   } catch (error) {
     if (!isTransient(error)) throw error;
     return false;

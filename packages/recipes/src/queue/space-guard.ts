@@ -17,6 +17,8 @@ export interface Usage {
   readonly reserveBytes: number;
   /** The free space below which the store counts as nearly full for completed jobs. */
   readonly crowdedBytes: number;
+  /** True if the limit follows the free space of a disk, which other programs can take. */
+  readonly isDiskBound?: boolean;
   /** True if `freeBytes` includes the space that history takes. */
   readonly isLive: boolean;
   /** Read on first use, which happens only near the quota. */
@@ -106,8 +108,9 @@ export async function readUsage(db: ValueSpace): Promise<Usage> {
     // etcd reports its quota since version 3.6.
     if (limitBytes <= 0) return unlimited;
     const freeBytes = limitBytes - (dbSizeLive ?? dbSizeInUse);
-    const crowdedBytes = limitBytes * (dbSizeDiskLimit === undefined ? reserveFraction : diskCrowdedFraction);
-    return { freeBytes, reserveBytes: limitBytes * reserveFraction, crowdedBytes, isLive };
+    const isDiskBound = dbSizeDiskLimit !== undefined;
+    const crowdedBytes = limitBytes * (isDiskBound ? diskCrowdedFraction : reserveFraction);
+    return { freeBytes, reserveBytes: limitBytes * reserveFraction, crowdedBytes, isDiskBound, isLive };
   } catch (error) {
     if (isTransient(error) || error instanceof ClosedError) throw error;
     // Some versions of etcd report their status only to root.
