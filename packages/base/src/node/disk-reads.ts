@@ -7,3 +7,8 @@ export function processDiskReads(): number {
   const { fsRead = 0, majorPageFault = 0 } = nodeProcess.resourceUsage?.() ?? {};
   return fsRead + majorPageFault;
 }
+
+/** Returns a number that grows when this process reads from disk through a memory map, but not through `read`. */
+export function processMajorFaults(): number {
+  return nodeProcess.resourceUsage?.().majorPageFault ?? 0;
+}

@@ -1,6 +1,6 @@
 export { backgroundClock, hostClock, nodeClock } from './clock.ts';
 export { discard } from './discard.ts';
-export { processDiskReads } from './disk-reads.ts';
+export { processDiskReads, processMajorFaults } from './disk-reads.ts';
 export { withNodeImmediates } from './immediates.ts';
 export { inheritOwner } from './inherit-owner.ts';
 export { memoryLimitBytes, memoryUse } from './memory-limit.ts';

@@ -34,13 +34,13 @@ afterAll(async () => {
 });
 
 /** Returns a prefetcher, and a function that returns the bytes that it reads for a row. */
-function observed(countDiskReads = () => 0) {
+function observed(countFaults = () => 0) {
   const { descriptor } = file.source as FileRowSource;
   const reads: Buffer[] = [];
   const prefetcher = new GetPrefetcher((target, at, length, position) => {
     readSync(descriptor, target, at, length, position);
     reads.push(Buffer.from(target.subarray(at, at + length)));
-  }, countDiskReads);
+  }, countFaults);
   const get = (i: number): Buffer => {
     prefetcher.beforeGet(keyOf(i));
     return Buffer.concat(reads.splice(0));
@@ -54,9 +54,9 @@ test.each([3, largeRow, 1_999])('loads the value of row %i, and only a few pages
   expect(read.length - valueOfRow(i).length).toBeLessThan(4 * 16_384);
 });
 
-test('stops while the process reads nothing from disk, and resumes when it does', async () => {
-  let diskReads = 0;
-  const { prefetcher, get } = observed(() => diskReads);
+test('stops while the process has no major page faults, and resumes after one', async () => {
+  let faults = 0;
+  const { prefetcher, get } = observed(() => faults);
   for (let i = 0; i < prefetchedGets; i++) prefetcher.beforeGet(keyOf(largeRow));
   get(largeRow);
   const prefetchedOf = async (count: number): Promise<number> => {
@@ -65,8 +65,33 @@ test('stops while the process reads nothing from disk, and resumes when it does'
     return prefetched;
   };
   expect(await prefetchedOf(1_000)).toBe(0);
-  diskReads++;
+  faults++;
   expect(await prefetchedOf(1_000)).toBeGreaterThanOrEqual(1_000 - 64);
+});
+
+test('resumes after a single cold get, if the store is still cold when the prefetching ends', async () => {
+  let faults = 0;
+  const { prefetcher, get } = observed(() => faults);
+  for (let i = 0; i < prefetchedGets; i++) prefetcher.beforeGet(keyOf(largeRow));
+  await undefined;
+  for (let i = 0; i < 100; i++, await undefined) if (get(largeRow).length === 0) faults++;
+  expect(faults).toBe(1);
+});
+
+test("does not resume for the application's own file reads", async () => {
+  const usage = { ...process.resourceUsage() };
+  const spy = vi.spyOn(process, 'resourceUsage').mockImplementation(() => ({ ...usage, fsRead: usage.fsRead++ }));
+  onTestFinished(() => spy.mockRestore());
+  const read = vi.fn();
+  const prefetcher = new GetPrefetcher(read);
+  const getMany = (count: number): void => {
+    for (let i = 0; i < count; i++) prefetcher.beforeGet(keyOf(largeRow));
+  };
+  getMany(prefetchedGets);
+  await undefined;
+  read.mockClear();
+  getMany(1_000);
+  expect([spy.mock.calls.length > 0, read.mock.calls.length]).toEqual([true, 0]);
 });
 
 test('leaves the later rows of a long range to the read-ahead', async () => {

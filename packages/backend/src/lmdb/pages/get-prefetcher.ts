@@ -1,17 +1,17 @@
 /**
  * Loads the pages of a row just before lmdb looks it up, because a page fault would make the kernel
- * read about 128 KiB around each of them. That costs a few system calls, so it is done only while
- * the process reads from disk. See docs/internals/slow-disks.md for the invariants.
+ * read about 128 KiB around each of them. That costs a few system calls, so it is done only after
+ * a major page fault. See docs/internals/slow-disks.md for the invariants.
  */
 import { type Key, microtask } from '@quorate/base';
-import { processDiskReads } from '@quorate/base/node';
+import { processMajorFaults } from '@quorate/base/node';
 import { storedRowKey } from './page.ts';
 import type { ReadAt } from './read-at.ts';
 import { RowFinder } from './row-finder.ts';
 
-/** Number of gets between checks for disk reads. A check takes about as long as two cached gets. */
+/** Number of gets between checks for major page faults. A check takes about as long as two cached gets. */
 const getsPerCheck = 64;
-/** Number of gets that are prefetched after a disk read. */
+/** Number of gets that are prefetched after a major page fault. */
 export const prefetchedGets = 10_000;
 /** Further gets in one synchronous run, or of consecutive revisions, gain from the kernel's read-ahead. */
 export const burstGetsMax = 16;
@@ -24,8 +24,8 @@ const discarded = Buffer.allocUnsafeSlow(256 * 1024);
 
 export class GetPrefetcher {
   readonly #finder: RowFinder;
-  readonly #countDiskReads: () => number;
-  #diskReads: number;
+  readonly #countFaults: () => number;
+  #faults: number;
   #getCount = 0;
   /** Gets are prefetched until {@link #getCount} reaches this. */
   #untilCount = prefetchedGets;
@@ -34,10 +34,10 @@ export class GetPrefetcher {
   #previousKey: Key = '';
   #consecutiveGets = 0;
 
-  constructor(read: ReadAt, countDiskReads: () => number = processDiskReads) {
+  constructor(read: ReadAt, countFaults: () => number = processMajorFaults) {
     this.#finder = new RowFinder(read, cachedPages);
-    this.#countDiskReads = countDiskReads;
-    this.#diskReads = countDiskReads();
+    this.#countFaults = countFaults;
+    this.#faults = countFaults();
   }
 
   /** Must be called after each commit. */
@@ -47,7 +47,10 @@ export class GetPrefetcher {
 
   /** Must be called before each get from the key bucket. Never throws. */
   beforeGet(key: Key): void {
-    if (++this.#getCount % getsPerCheck === 0) this.#checkDiskReads();
+    const unassistedGets = ++this.#getCount - this.#untilCount;
+    // Prefetching hides the faults, so a store that is still cold shows only in the first gets without it.
+    const isOnTrial = unassistedGets > 0 && unassistedGets <= getsPerCheck;
+    if (isOnTrial || this.#getCount % getsPerCheck === 0) this.#checkFaults();
     if (this.#getCount > this.#untilCount) return;
     if (this.#burstGets++ === 0) microtask(this.#endBurst);
     this.#consecutiveGets = isNextRow(key, this.#previousKey) ? this.#consecutiveGets + 1 : 1;
@@ -59,10 +62,10 @@ export class GetPrefetcher {
     this.#burstGets = 0;
   };
 
-  #checkDiskReads(): void {
-    const diskReads = this.#countDiskReads();
-    if (diskReads !== this.#diskReads) this.#untilCount = this.#getCount + prefetchedGets;
-    this.#diskReads = diskReads;
+  #checkFaults(): void {
+    const faults = this.#countFaults();
+    if (faults !== this.#faults) this.#untilCount = this.#getCount + prefetchedGets;
+    this.#faults = faults;
   }
 
   #prefetch(key: Key): void {
