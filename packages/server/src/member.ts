@@ -265,8 +265,8 @@ export class Member implements MemberServices {
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
     const notices = runtime.spaceNotices?.logger ?? logger;
     const memoryGate = memory && new MemoryGate({ ...calls, memory, notices });
-    const timeoutMs = requestTimeoutMs(config);
-    const writes = new WriteQueues({ ...calls, maxTxnOps, timeoutMs, space, disk, memory: memoryGate });
+    const { timeout } = consensus;
+    const writes = new WriteQueues({ ...calls, maxTxnOps, timeout, space, disk, memory: memoryGate });
     this.kv = new KvServer({
       ...calls,
       maxTxnOps,
@@ -277,7 +277,7 @@ export class Member implements MemberServices {
       listThreads,
       memory,
     });
-    this.leases = new LeaseServer({ ...calls, keeper, peers, writes, electionMs, timeoutMs });
+    this.leases = new LeaseServer({ ...calls, keeper, peers, writes, electionMs, timeout });
     const { watchProgressIntervalMs: progressIntervalMs } = config;
     this.watch = new WatchServer({ ...calls, hub: live.watches, maxRequestBytes, progressIntervalMs });
     const keys = keyServices({ kv: this.kv, leases: this.leases, watch: this.watch });
@@ -710,7 +710,7 @@ function enforceQuota(
     withheldBytes: () => defragmenter.withheldBytes,
     reclaimableBytes: () => defragmenter.reclaimableBytes,
     disarms: config.disarmNoSpace,
-    timeoutMs: requestTimeoutMs(config),
+    timeout: consensus.timeout,
   });
   consensus.onTick(() => {
     disk?.check();

@@ -2,6 +2,7 @@
  * Assembles Raft for one member: the core, the loop that drives it, and log retention, spilling and
  * compaction. The state machine is accessed only through {@link ReplicatedStateMachine}.
  */
+
 import { invariant, type MemberId, nextTurn, noMember } from '@quorate/base';
 import { ConfState, type Entry, type HardState, type KvError, type Message, MessageType } from '@quorate/proto';
 import { MemoryStorage, type RaftConfig, RawNode, Role } from '@quorate/raft';
@@ -25,6 +26,7 @@ import type { ReadIndex } from './read-index.ts';
 import { ReadLeaseGrantor } from './read-lease-grantor.ts';
 import { ReadLeaseHolder } from './read-lease-holder.ts';
 import type { ReadLeaseState, ReplicatedStateMachine } from './replicated-state-machine.ts';
+import type { RequestTimeout } from './request-timeout.ts';
 import { HeaderSource } from './response-header.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 import { SpilledLog } from './spilled-log.ts';
@@ -60,6 +62,7 @@ export class Consensus {
   readonly leadership: Leadership;
   readonly leadershipTransfer: LeadershipTransfer;
   readonly elections: EarlyElection;
+  readonly timeout: RequestTimeout;
   readonly proposals: Proposals;
   readonly reads: ReadIndex;
   readonly localReads: LocalReads;
@@ -169,6 +172,7 @@ export class Consensus {
       },
     });
     const { node, leadership } = this;
+    this.timeout = node.timeout;
     this.proposals = node.proposals;
     this.reads = node.reads;
     const send = (message: Message): void =>

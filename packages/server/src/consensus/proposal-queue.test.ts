@@ -5,6 +5,7 @@ import { type RawNode, Role } from '@quorate/raft';
 import { expect, test } from 'vitest';
 import { ProposalQueue } from './proposal-queue.ts';
 import { Proposals } from './proposals.ts';
+import { RequestTimeout } from './request-timeout.ts';
 
 /**
  * The queue of member 1, a leader that is transferring leadership. `taken` records the proposals
@@ -73,7 +74,7 @@ function forwarding() {
   const proposals = new Proposals({
     ...shared,
     meter: silentMeter,
-    timeoutMs: 7_000,
+    timeout: new RequestTimeout(clock, 7_000, Number.POSITIVE_INFINITY),
     maxRequestBytes: 1_000,
     node: { propose: (proposal) => queue.add(proposal) },
     leadership: { isLeader: false } as never,

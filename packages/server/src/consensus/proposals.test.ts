@@ -12,6 +12,7 @@ import {
 import { describe, expect, test } from 'vitest';
 import { CountingMeter } from '../testing/counting-meter.ts';
 import { applyLagMax, type Proposal, Proposals, type ProposalsOptions } from './proposals.ts';
+import { RequestTimeout } from './request-timeout.ts';
 
 interface Overrides extends Partial<ProposalsOptions> {
   readonly applyLag?: () => number;
@@ -26,7 +27,7 @@ function setUp({ applyLag = () => 0, forwardTerm = 0, ...overrides }: Overrides 
     memberId: 7n,
     clock,
     meter: silentMeter,
-    timeoutMs: 7_000,
+    timeout: new RequestTimeout(clock, 7_000, Number.POSITIVE_INFINITY),
     maxRequestBytes: 1_000,
     node: { propose: (proposal) => void queued.push(proposal) },
     rawNode: {

@@ -30,6 +30,7 @@ import type { ByteBudget, ResponseMemory } from '@quorate/rpc';
 import { RequestTimes } from '../common/request-times.ts';
 import type { Leadership } from './leadership.ts';
 import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
+import type { RequestTimeout } from './request-timeout.ts';
 
 /**
  * Receives the result or error, and the encoded request so that callers can retry without retaining
@@ -111,8 +112,7 @@ export interface ProposalsOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly meter: Meter;
-  /** Request timeout in milliseconds. */
-  readonly timeoutMs: number;
+  readonly timeout: RequestTimeout;
   /** `--max-request-bytes` */
   readonly maxRequestBytes: number;
   readonly node: { propose(proposal: Proposal): void };
@@ -343,9 +343,9 @@ export class Proposals {
 
   /** Fails proposals that have timed out. Called once per tick. */
   expire(): void {
-    const deadline = this.#options.clock.nowMs() - this.#options.timeoutMs;
+    const { timeout } = this.#options;
     for (const proposal of this.#pending.all()) {
-      if (!proposal.waiting || proposal.startedMs > deadline) continue;
+      if (!proposal.waiting || !timeout.isOverdue(proposal.startedMs)) continue;
       this.#failed.add();
       this.#fail(proposal, this.#options.leadership.timeoutError(proposal.startedMs));
     }

@@ -37,6 +37,7 @@ import { type Proposal, Proposals } from './proposals.ts';
 import { ReadIndex } from './read-index.ts';
 import { isReadLeaseMessage } from './read-lease.ts';
 import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
+import { RequestTimeout } from './request-timeout.ts';
 
 export interface RaftNodeOptions {
   readonly memberId: MemberId;
@@ -105,6 +106,7 @@ const turnBudgetMs = 5;
 const applyPauseMs = 1;
 
 export class RaftNode {
+  readonly timeout: RequestTimeout;
   readonly proposals: Proposals;
   readonly reads: ReadIndex;
   readonly changes: ChangeQueue;
@@ -139,8 +141,10 @@ export class RaftNode {
   constructor(options: RaftNodeOptions) {
     this.#options = options;
     const { memberId, rawNode, storage, wal, peers, hooks, clock, meter, crash, tickMs } = options;
-    this.proposals = new Proposals({ ...options, node: this });
-    this.reads = new ReadIndex({ ...options, node: this });
+    const timeout = new RequestTimeout(clock, options.timeoutMs, options.electionMs);
+    this.timeout = timeout;
+    this.proposals = new Proposals({ ...options, timeout, node: this });
+    this.reads = new ReadIndex({ ...options, timeout, node: this });
     this.#queue = new ProposalQueue({ memberId, clock, rawNode, peers });
     this.changes = new ChangeQueue(options);
     this.#heartbeats = new LateHeartbeats({ clock, meter, heartbeatMs: tickMs });
@@ -453,6 +457,7 @@ export class RaftNode {
     const isLeader = rawNode.role === Role.leader;
     if (isStalled && isLeader) hooks.onDiskStall(stalledMs);
     if (isLeader || !isStalled) rawNode.tick();
+    this.timeout.tick();
     hooks.onTick();
     this.proposals.expire();
     this.reads.tick();

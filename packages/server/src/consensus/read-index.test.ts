@@ -3,6 +3,7 @@ import { ManualClock } from '@quorate/base/testing';
 import { KvError } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { hedgeMs, ReadIndex } from './read-index.ts';
+import { RequestTimeout } from './request-timeout.ts';
 
 function setUp(clock = new ManualClock()) {
   const state = { applied: 10, hasLeader: true, unhedgedRound: 0 };
@@ -12,7 +13,7 @@ function setUp(clock = new ManualClock()) {
     memberId: 7n,
     clock,
     meter: silentMeter,
-    timeoutMs: 7_000,
+    timeout: new RequestTimeout(clock, 7_000, Number.POSITIVE_INFINITY),
     node: { wake: () => {} },
     rawNode: {
       readIndex: (context) => {

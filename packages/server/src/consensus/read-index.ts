@@ -11,6 +11,7 @@ import type { KvError } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
 import type { Leadership } from './leadership.ts';
 import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
+import type { RequestTimeout } from './request-timeout.ts';
 
 /**
  * Called once, with undefined when the read may run or with the error that prevents it. See
@@ -22,8 +23,7 @@ export interface ReadIndexOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly meter: Meter;
-  /** Total timeout of a read in milliseconds. */
-  readonly timeoutMs: number;
+  readonly timeout: RequestTimeout;
   /** The Raft loop, whose next turn calls {@link ReadIndex.turn}. */
   readonly node: { wake(): void };
   readonly rawNode: Pick<RawNode, 'readIndex' | 'unhedgedRound' | 'hedgeRead'>;
@@ -195,8 +195,8 @@ export class ReadIndex {
   /** Marks slow rounds for retry and fails reads that have timed out. Called once per tick. */
   tick(): void {
     const now = this.#options.clock.nowMs();
-    this.#arriving = this.#dropExpired(this.#arriving, now);
-    for (const waiting of [...this.#rounds, ...this.#confirmed]) waiting.reads = this.#dropExpired(waiting.reads, now);
+    this.#arriving = this.#dropExpired(this.#arriving);
+    for (const waiting of [...this.#rounds, ...this.#confirmed]) waiting.reads = this.#dropExpired(waiting.reads);
     this.#rounds = this.#rounds.filter(({ reads }) => reads.length > 0);
     for (const round of this.#rounds) {
       if (round.isLate || now - round.sentMs < retryMs) continue;
@@ -216,12 +216,12 @@ export class ReadIndex {
     finish(reads, error);
   }
 
-  #dropExpired(reads: Read[], now: number): Read[] {
-    const limit = now - this.#options.timeoutMs;
-    if (!reads.some((read) => read.startedMs <= limit)) return reads;
+  #dropExpired(reads: Read[]): Read[] {
+    const { timeout } = this.#options;
+    if (!reads.some((read) => timeout.isOverdue(read.startedMs))) return reads;
     const kept: Read[] = [];
     for (const read of reads) {
-      if (read.startedMs > limit) {
+      if (!timeout.isOverdue(read.startedMs)) {
         kept.push(read);
       } else {
         this.#slow.add();

@@ -6,6 +6,7 @@ import { KvError } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { memberDefaults, requestTimeoutMs } from '../config.ts';
 import type { ReadDone } from '../consensus/read-index.ts';
+import { RequestTimeout } from '../consensus/request-timeout.ts';
 import { LeaseKeeper, type LeaseKeeperOptions } from './lease-keeper.ts';
 
 test('times out the renewal of an expired lease whose revocation never commits, despite rounding', async () => {
@@ -28,6 +29,7 @@ test('times out the renewal of an expired lease whose revocation never commits, 
         onChange: (listener: () => void) => (elect = listener),
         timeoutError: () => new KvError('timeout'),
       },
+      timeout: new RequestTimeout(clock, timeoutMs, Number.POSITIVE_INFINITY),
       rawNode: { term: 1, lastIndex: 1 },
       reads: { confirm: (done: ReadDone) => done(undefined) },
       proposals: { propose: () => {} },

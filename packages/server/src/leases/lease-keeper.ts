@@ -32,7 +32,7 @@ import { Revocations } from './revocations.ts';
 export interface LeaseKeeperOptions {
   readonly config: MemberConfig;
   readonly runtime: Pick<Runtime, 'clock' | 'logger' | 'meter'>;
-  readonly consensus: Pick<Consensus, 'leadership' | 'proposals' | 'rawNode' | 'reads'>;
+  readonly consensus: Pick<Consensus, 'leadership' | 'proposals' | 'rawNode' | 'reads' | 'timeout'>;
   readonly access: Pick<Access, 'callerOf'>;
   /** Returns the state machine, or undefined while it is unavailable. */
   readonly state: () => StateMachine | undefined;
@@ -98,11 +98,11 @@ export class LeaseKeeper {
 
   /** Renews or describes a lease once a quorum confirms this leader. Rejects with KvError. */
   async query(request: LeaseQuery): Promise<PeerLeaseResponse> {
-    const { config, runtime, consensus, state } = this.#options;
+    const { runtime, consensus, state } = this.#options;
     const { clock } = runtime;
+    const { timeout } = consensus;
     const startedMs = clock.nowMs();
-    const deadlineMs = startedMs + requestTimeoutMs(config);
-    while (clock.nowMs() < deadlineMs) {
+    while (!timeout.isOverdue(startedMs)) {
       await caughtUp(consensus.reads);
       const lessor = this.#primary();
       if (lessor === undefined) return PeerLeaseResponse.create({ notLeader: true });
@@ -115,7 +115,7 @@ export class LeaseKeeper {
       const renewal = lessor.renew(request.id);
       if (renewal.is === 'renewed') return describe(lessor, request);
       if (renewal.is === 'unknown') return PeerLeaseResponse.create();
-      if (renewal.is === 'expired') await this.#settled(lessor, request.id, deadlineMs - clock.nowMs());
+      if (renewal.is === 'expired') await this.#settled(lessor, request.id, timeout.leftMs(startedMs));
       else if (renewal.is === 'checkpointed') await this.#clearCheckpoint(request.id);
     }
     throw consensus.leadership.timeoutError(startedMs);

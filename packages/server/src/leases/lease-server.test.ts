@@ -2,6 +2,7 @@ import type { MemberId } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { LeaseTimeToLiveRequest, PeerLeaseResponse } from '@quorate/proto';
 import { expect, test } from 'vitest';
+import { RequestTimeout } from '../consensus/request-timeout.ts';
 import { HeaderSource } from '../consensus/response-header.ts';
 import { leadershipOfFirst } from '../testing/leadership.ts';
 import { openAccess } from '../testing/open-access.ts';
@@ -27,7 +28,7 @@ function setUp() {
     access: openAccess,
     state: () => ({ store: { currentRevision: 1 } }) as never,
     electionMs: 1_000,
-    timeoutMs: 7_000,
+    timeout: new RequestTimeout(clock, 7_000, Number.POSITIVE_INFINITY),
     ...({} as { keeper: never; writes: never }),
   });
   return { clock, leadership, leases, asked };

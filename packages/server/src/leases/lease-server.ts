@@ -3,6 +3,7 @@
  * remaining TTLs, so other members forward renewals and TTL queries over the peer connection and
  * respond with their own header. A request without a `call` is anonymous.
  */
+
 import { type Clock, type MemberId, noLease, noMember, type Random, randomId, sleep } from '@quorate/base';
 import { minimumTtl } from '@quorate/lease';
 import {
@@ -23,6 +24,7 @@ import {
 import type { ClientStream, Reply, ServerCall, ServerStream } from '@quorate/rpc';
 import type { Access, Credentials } from '../auth/access.ts';
 import type { Leadership } from '../consensus/leadership.ts';
+import type { RequestTimeout } from '../consensus/request-timeout.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
 import type { LeaseQuery, PeerTransport } from '../peers/peer-transport.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
@@ -43,8 +45,7 @@ export interface LeaseServerOptions {
   readonly writes: WriteQueues;
   readonly state: () => StateMachine;
   readonly electionMs: number;
-  /** Timeout in milliseconds for a response from the leader. */
-  readonly timeoutMs: number;
+  readonly timeout: RequestTimeout;
 }
 
 /** Delay before a request to the leader is retried, as in etcd. */
@@ -153,17 +154,17 @@ export class LeaseServer {
 
   /** Queries the current leader, retrying until the timeout. Rejects with KvError. */
   async #queryLeader(request: LeaseQuery, call?: ServerCall): Promise<PeerLeaseResponse> {
-    const { clock, leadership, timeoutMs } = this.#options;
+    const { clock, leadership, timeout } = this.#options;
     const startedMs = clock.nowMs();
     for (;;) {
-      const leftMs = startedMs + timeoutMs - clock.nowMs();
+      const leftMs = timeout.leftMs(startedMs);
       const hasLeader = await leadership.waitFor((leader) => leader !== noMember, Math.max(leftMs, 0));
       if (!hasLeader) throw new KvError('noLeader');
       const response = await this.#queryOnce(leadership.leader, request, Math.max(leftMs, 1));
       if (response !== undefined && !response.notLeader) return response;
       // Throws if the member is stopping.
       this.#options.state();
-      if (call?.cancelled === true || clock.nowMs() - startedMs >= timeoutMs) throw new KvError('timeout');
+      if (call?.cancelled === true || timeout.isOverdue(startedMs)) throw new KvError('timeout');
       await sleep(clock, retryDelayMs);
     }
   }

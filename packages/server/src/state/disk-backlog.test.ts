@@ -1,8 +1,10 @@
 /** How the queues of several connections share a disk's budget for writes in flight. */
+
 import { ManualClock } from '@quorate/base/testing';
 import { type InternalRaftRequest, KvError, PutRequest } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import { expect, test } from 'vitest';
+import { RequestTimeout } from '../consensus/request-timeout.ts';
 import type { Write, WriteCall } from './write.ts';
 import { WriteQueues } from './write-queue.ts';
 
@@ -24,7 +26,7 @@ function backloggedQueues(memory?: { ignores(): boolean; admits(write: Write): b
     clock,
     disk,
     memory,
-    timeoutMs,
+    timeout: new RequestTimeout(clock, timeoutMs, 1_000),
     maxTxnOps: 128,
     access: { propose: (_call, { put }) => void outcomes.push(String(put!.key)) },
     proposals: { isBacklogged: false },

@@ -5,6 +5,7 @@ import { AlarmMember, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, K
 import { Quota } from '@quorate/quota';
 import type { Reply } from '@quorate/rpc';
 import { beforeEach, expect, test } from 'vitest';
+import { RequestTimeout } from '../consensus/request-timeout.ts';
 import { SpaceGate, type SpaceGateOptions } from './space-gate.ts';
 import { Write, type WriteCall } from './write.ts';
 
@@ -76,7 +77,7 @@ function gate(disarms = true, disk?: SpaceGateOptions['disk']): SpaceGate {
     withheldBytes: () => copy.withheldBytes,
     reclaimableBytes: () => copy.reclaimableBytes,
     disarms,
-    timeoutMs,
+    timeout: new RequestTimeout(clock, timeoutMs, Number.POSITIVE_INFINITY),
   });
 }
 

@@ -4,10 +4,12 @@
  * and defragmentation are tried first, and writes that do not fit wait for them. A full disk is
  * treated in the same way, except that it raises no alarm.
  */
+
 import type { ApplyResult } from '@quorate/apply';
 import type { Clock, MemberId } from '@quorate/base';
 import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Quota } from '@quorate/quota';
+import type { RequestTimeout } from '../consensus/request-timeout.ts';
 import type { DiskLimit } from './disk-limit.ts';
 import type { StateMachine } from './state-machine.ts';
 import type { Write } from './write.ts';
@@ -36,8 +38,8 @@ export interface SpaceGateOptions {
   readonly reclaimableBytes?: () => number;
   /** Whether the alarm is disarmed automatically. */
   readonly disarms: boolean;
-  /** How long a request may wait for free space, in milliseconds. */
-  readonly timeoutMs: number;
+  /** How long a request may wait for free space. */
+  readonly timeout: RequestTimeout;
 }
 
 /** What the gate needs to know about a write. */
@@ -83,7 +85,7 @@ export class SpaceGate {
     if (!isServing() || call?.requestId?.isOverQuota === true) return true;
     if (!this.#fitsDisk(write)) return false;
     if (cost === 0) return true;
-    const isOverdue = sinceMs !== undefined && this.#isOverdue(sinceMs);
+    const isOverdue = sinceMs !== undefined && this.#options.timeout.isOverdue(sinceMs);
     const fits = isOverdue ? this.#fits(cost, reclaimableBytes?.()) : this.#fits(cost + (withheldBytes?.() ?? 0));
     return fits && (!disarms || !state().alarms.has(memberId, AlarmType.NOSPACE));
   }
@@ -156,11 +158,7 @@ export class SpaceGate {
 
   /** Asks for admission again, because the wait may have ended since the caller asked. */
   #hasTimedOut(write: Write, sinceMs: number): boolean {
-    return this.#isOverdue(sinceMs) && !this.admits(write, sinceMs);
-  }
-
-  #isOverdue(sinceMs: number): boolean {
-    return sinceMs + this.#options.timeoutMs <= this.#options.clock.nowMs();
+    return this.#options.timeout.isOverdue(sinceMs) && !this.admits(write, sinceMs);
   }
 
   #fits(cost: number, reclaimableBytes = 0): boolean {

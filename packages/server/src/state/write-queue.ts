@@ -2,12 +2,14 @@
  * Proposes the writes of each connection in order, and holds them while they wait for capacity,
  * space or memory. See docs/internals/write-order.md for the invariants.
  */
+
 import { checkPutRequest, checkTxnRequest, costOf } from '@quorate/apply';
 import { type Clock, Fifo } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { Access } from '../auth/access.ts';
 import type { Leadership } from '../consensus/leadership.ts';
+import type { RequestTimeout } from '../consensus/request-timeout.ts';
 import { DiskBacklog, type DiskWaiter } from './disk-backlog.ts';
 import type { DiskLimit } from './disk-limit.ts';
 import type { MemoryGate } from './memory-gate.ts';
@@ -24,7 +26,7 @@ export interface WriteQueueOptions {
   readonly disk: Pick<DiskLimit, 'check' | 'isBacklogged' | 'reserve'> | undefined;
   readonly leadership: Pick<Leadership, 'timeoutError'>;
   /** How long writes wait for a backlog on the disk that never shrinks enough to admit one. */
-  readonly timeoutMs: number;
+  readonly timeout: RequestTimeout;
   /** Undefined without a memory limit. */
   readonly memory: Pick<MemoryGate, 'ignores' | 'admits'> | undefined;
 }
@@ -43,9 +45,9 @@ export class WriteQueues {
   readonly #backlog: DiskBacklog | undefined;
 
   constructor(options: WriteQueueOptions) {
-    const { clock, disk, timeoutMs } = options;
+    const { clock, disk, timeout } = options;
     this.#options = options;
-    this.#backlog = disk && new DiskBacklog(clock, disk, timeoutMs);
+    this.#backlog = disk && new DiskBacklog(clock, disk, timeout);
   }
 
   /** Proposes `request` for its caller in its turn, and replies with the result. Throws KvError. */
@@ -134,15 +136,16 @@ class WriteQueue implements DiskWaiter {
     this.#drain();
   }
 
-  timeOut(heldSinceMs: number): void {
-    const isOverdue = (write: Write): boolean => (write.heldSinceMs ?? Number.POSITIVE_INFINITY) <= heldSinceMs;
+  timeOut(): void {
+    const { leadership, timeout } = this.#options;
+    const isOverdue = ({ heldSinceMs }: Write): boolean => heldSinceMs !== undefined && timeout.isOverdue(heldSinceMs);
     const overdue = this.#next !== undefined && isOverdue(this.#next) ? [this.#next] : [];
     for (const write of this) {
       if (write.isDone) continue;
       if (!isOverdue(write)) break;
       overdue.push(write);
     }
-    for (const write of overdue) write.fail(this.#options.leadership.timeoutError(heldSinceMs));
+    for (const write of overdue) write.fail(leadership.timeoutError(write.heldSinceMs!));
   }
 
   #hold(write: Write): void {
