@@ -49,7 +49,7 @@ export interface Disk {
    */
   create(path: string): Promise<DiskFile>;
   exists(path: string): Promise<boolean>;
-  /** Returns the sorted entry names of a directory, or an empty list if it does not exist. */
+  /** Returns the sorted entry names of a directory, or an empty list if it does not exist. Omits macOS metadata files. */
   list(directory: string): Promise<string[]>;
   /** Creates a directory and its parents with mode 0700. Succeeds if it already exists. */
   makeDirectory(path: string): Promise<void>;
@@ -66,6 +66,11 @@ export interface Disk {
 /** Joins a directory and a name with a slash. */
 export function joinPath(directory: string, name: string): string {
   return directory.endsWith('/') ? directory + name : `${directory}/${name}`;
+}
+
+/** Returns whether a name is that of a file that macOS adds to directories, archives and foreign file systems. */
+export function isMacMetadata(name: string): boolean {
+  return name.startsWith('._') || name === '.DS_Store';
 }
 
 /** Error codes of network and FUSE file systems that cannot sync files or directories. */

@@ -13,7 +13,7 @@ export {
   noCrashPoints,
   SimulatedCrash,
 } from './crash-point.ts';
-export { type Disk, type DiskFile, isSyncUnsupported, joinPath } from './disk.ts';
+export { type Disk, type DiskFile, isMacMetadata, isSyncUnsupported, joinPath } from './disk.ts';
 export { closestName, editDistance } from './edit-distance.ts';
 export {
   CorruptionError,

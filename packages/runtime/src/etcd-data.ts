@@ -4,7 +4,7 @@
  */
 import { open, readdir, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { StorageError } from '@quorate/base';
+import { isMacMetadata, StorageError } from '@quorate/base';
 
 /**
  * Start of the CRC record that follows the length field at the beginning of an etcd WAL segment.
@@ -45,7 +45,7 @@ async function etcdHomeOf(directory: string): Promise<string | undefined> {
 
 async function holdsEtcdLog(directory: string): Promise<boolean> {
   const names = await readdir(directory).catch((): string[] => []);
-  const segment = names.find((name) => name.endsWith('.wal'));
+  const segment = names.find((name) => name.endsWith('.wal') && !isMacMetadata(name));
   if (segment === undefined) return false;
   const file = await open(join(directory, segment));
   try {

@@ -126,6 +126,11 @@ test('lists entries in sorted order, and treats a missing directory as empty', a
   expect(await disk.list('nowhere')).toEqual([]);
 });
 
+test('omits the metadata files of macOS from a listing', async () => {
+  for (const name of ['a.wal', '._a.wal', '.DS_Store', '.b.wal']) await create(name);
+  expect(await disk.list('.')).toEqual(['.b.wal', 'a.wal']);
+});
+
 test('rename replaces the target, and remove ignores a missing file', async () => {
   await (await create('old')).writeAndSync(0, [Buffer.from('old')]);
   await (await create('new')).writeAndSync(0, [Buffer.from('new')]);

@@ -20,7 +20,7 @@
 import { constants } from 'node:fs';
 import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
-import { type Disk, type DiskFile, invariant } from '@quorate/base';
+import { type Disk, type DiskFile, invariant, isMacMetadata } from '@quorate/base';
 import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
 import { type FileCalls, nodeFileCalls } from './file-calls.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
@@ -79,7 +79,7 @@ export class NodeDisk implements Disk {
 
   async list(directory: string): Promise<string[]> {
     const names = await unlessAbsent(this.#at(directory, (real) => this.#calls.readdir(real)));
-    return (names ?? []).sort();
+    return (names ?? []).filter((name) => !isMacMetadata(name)).sort();
   }
 
   /** Creates a directory and its parents, and makes the new entries durable. */

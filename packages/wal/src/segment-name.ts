@@ -53,7 +53,7 @@ export async function listSegments(
     if (match !== null) {
       segments.push({ name, sequence: Number.parseInt(match[1]!, 16), firstIndex: Number.parseInt(match[2]!, 16) });
     } else if (isSegment(name)) {
-      throw corruption(file, 'malformed segment file name');
+      throw corruption(file, 'malformed segment file name: first restore its name, or move it away if it is a copy');
     } else if (!name.endsWith(temporarySuffix) && !name.endsWith(tornSuffix)) {
       logger.warn('ignoring an unknown file in the write-ahead log directory', { file });
     }

@@ -70,6 +70,14 @@ describe('staged directory', { timeout: 60_000 }, () => {
     expect(tree()).toEqual(['db', 'lost+found', 'wal', 'wal/segment', 'zz']);
   });
 
+  test('treats a directory with only macOS metadata as empty', async () => {
+    for (const name of ['.DS_Store', '._db']) writeFileSync(join(root, name), '');
+    const built = await stageDirectory(root, 'data-dir');
+    fill(built.staging);
+    await built.publish('db');
+    expect(tree()).toEqual(['.DS_Store', '._db', 'db', 'wal', 'wal/segment', 'zz']);
+  });
+
   test.each(['absent', 'empty'])('publishes through a symbolic link to an %s target', async (kind) => {
     mkdirSync(join(root, 'disk'));
     symlinkSync('disk', join(root, 'link'));

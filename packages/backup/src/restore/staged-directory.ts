@@ -2,7 +2,7 @@
 
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { StorageError } from '@quorate/base';
+import { isMacMetadata, StorageError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import {
   acquireExistingDataDir,
@@ -60,7 +60,7 @@ export async function stageDirectory(path: string, flag: string): Promise<Staged
     if (!exists) {
       await rename(staging, target);
     } else {
-      const names = (await readdir(staging)).sort((a, b) => Number(a === last) - Number(b === last));
+      const names = (await entriesOf(staging)).sort((a, b) => Number(a === last) - Number(b === last));
       for (const name of names) await rename(join(staging, name), join(target, name));
       await rm(staging, { recursive: true });
       await syncDirectory(target);
@@ -104,13 +104,18 @@ function makeStaging(staging: string, flag: string): Promise<void> {
 /** Returns false if `path` does not exist, and throws if it is not empty. Ignores `lost+found`. */
 async function isEmptyDirectory(path: string, flag: string): Promise<boolean> {
   try {
-    const names = await readdir(path);
+    const names = await entriesOf(path);
     if (names.every((name) => name === 'lost+found' || ownershipNames.has(name))) return true;
   } catch (error) {
     if (hasCode(error, 'ENOENT')) return false;
     throw notEmpty(path, flag);
   }
   throw notEmpty(path, flag);
+}
+
+/** Omits metadata files, which macOS renames together with the files that they describe. */
+async function entriesOf(directory: string): Promise<string[]> {
+  return (await readdir(directory)).filter((name) => !isMacMetadata(name));
 }
 
 function notEmpty(path: string, flag: string): StartError {

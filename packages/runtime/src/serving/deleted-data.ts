@@ -2,8 +2,8 @@
  * Warns when the data directory of a running member has been emptied. Linux keeps open files
  * accessible, so the member continues normally but loses its data when it exits.
  */
-import { opendir } from 'node:fs/promises';
-import type { Clock, Meter, Problems, Timer } from '@quorate/base';
+import { readdir } from 'node:fs/promises';
+import { type Clock, isMacMetadata, type Meter, type Problems, type Timer } from '@quorate/base';
 import { hasCode } from '../file-errors.ts';
 
 const pollIntervalMs = 1_000;
@@ -48,12 +48,7 @@ export function watchDeletedData(directories: readonly string[], options: Delete
 /** Treats a missing directory as empty, and an unreadable one as not empty. */
 async function isEmpty(path: string): Promise<boolean> {
   try {
-    const directory = await opendir(path);
-    try {
-      return (await directory.read()) === null;
-    } finally {
-      await directory.close();
-    }
+    return (await readdir(path)).every(isMacMetadata);
   } catch (error) {
     return hasCode(error, 'ENOENT');
   }
