@@ -7,7 +7,7 @@
  * `durable` promise resolved. The consistent index is committed with the data, so the raft log can
  * be replayed from any such state.
  */
-import type { Clock, Key } from '@quorate/base';
+import type { Clock, DiskRetry, Key } from '@quorate/base';
 import type { Bucket } from './buckets.ts';
 
 /** Who a view is opened for. Clients have a lower limit, so that the member can always open its own. */
@@ -217,6 +217,8 @@ export interface Backend {
    * which caller started the commit.
    */
   onWriteFailure(report: (error: unknown) => void): void;
+  /** Makes a commit that finds no disk space wait instead of failing. Stop `retry` to end the wait before {@link close}. */
+  retryOnFullDisk(retry: DiskRetry): void;
   /**
    * Number of keys with staged changes that no commit has picked up yet. A key counts again if it
    * changes in or after a later {@link putAll}.
@@ -265,7 +267,7 @@ export interface Backend {
   openView(user?: ViewUser): Promise<BackendView>;
   /**
    * Cancels any defragmentation, durably commits staged changes, and closes the store and its open
-   * views. Later calls throw.
+   * views. Later calls throw. If the disk is too full for that commit, it still closes, and then rejects.
    */
   close(): Promise<void>;
 }

@@ -4,8 +4,21 @@
  *
  * After a failed commit or atomic change, nothing more is written. The store keeps the state of the
  * last successful commit, later commits reject with the first error, and the process must exit.
+ * A commit that is being retried on a full disk has not failed: it is still running.
  */
-import { type Clock, type CrashPoints, Deferred, FatalError, type Histogram, invariant, type Key } from '@quorate/base';
+import {
+  type Clock,
+  type CrashPoints,
+  Deferred,
+  type DiskRetry,
+  FatalError,
+  type Histogram,
+  invariant,
+  isDiskFull,
+  type Key,
+  StorageError,
+  withDiskRetry,
+} from '@quorate/base';
 import type {
   Backend,
   BackendView,
@@ -83,7 +96,9 @@ export class BufferedBackend implements Backend {
   #isChanging = false;
   /** Whether commits are paused for the final step of a defragmentation. */
   #held = false;
-  #onIdle: (() => void) | undefined;
+  /** Set while a defragmentation waits for the running commit. */
+  #idle: Deferred<void> | undefined;
+  #retry: DiskRetry | undefined;
   /** The commit that starts after the running one. */
   #next: PendingCommit | undefined;
   /** Resolves when everything committed so far is durable. */
@@ -176,6 +191,10 @@ export class BufferedBackend implements Backend {
     this.#onWriteFailure = report;
   }
 
+  retryOnFullDisk(retry: DiskRetry): void {
+    this.#retry = retry;
+  }
+
   get stagedCount(): number {
     return this.#buffer.count;
   }
@@ -255,7 +274,17 @@ export class BufferedBackend implements Backend {
 
   async #close(): Promise<void> {
     await this.#defragmenter.cancel();
-    await this.#commit().durable;
+    try {
+      await this.#commit().durable;
+    } catch (error) {
+      // The process survives a full disk, and may open the store again.
+      if (isDiskFull(error)) await this.#release();
+      throw error;
+    }
+    await this.#release();
+  }
+
+  async #release(): Promise<void> {
     this.#views.closeAll();
     await Promise.all([...this.#pins].map(({ released }) => released.promise));
     await Promise.all([...this.#retired].map(({ closed }) => closed.promise));
@@ -290,7 +319,7 @@ export class BufferedBackend implements Backend {
       this.#running = true;
       this.#beforeCommit?.(this.#buffer);
       const changes = this.#buffer.take();
-      const written = this.#engine.write(changes);
+      const written = this.#write(changes);
       this.#allDurable = written.durable;
       written.done.then(
         () => this.#done(commit, changes),
@@ -309,6 +338,27 @@ export class BufferedBackend implements Backend {
     } catch (error) {
       this.#fail(commit, error);
     }
+  }
+
+  /** Writes a batch, and all of it again after a full disk. Its rows stay readable in the buffer until then. */
+  #write(changes: ChangeSet): Commit {
+    const retry = this.#retry;
+    if (retry === undefined) return this.#engine.write(changes);
+    let durable: Promise<void>;
+    const attempt = (): Promise<void> => {
+      const written = this.#engine.write(changes);
+      durable = written.durable;
+      return written.done.catch((error: unknown) => {
+        // A copy may hold the space that this commit needs, and cannot finish before it.
+        if (error instanceof StorageError && isDiskFull(error)) {
+          this.#defragmenter.abandon(error);
+          this.#idle?.reject(error);
+        }
+        throw error;
+      });
+    };
+    const done = withDiskRetry(retry, attempt);
+    return { done, durable: done.then(() => durable) };
   }
 
   #done(commit: PendingCommit, changes: ChangeSet): void {
@@ -335,7 +385,7 @@ export class BufferedBackend implements Backend {
 
   #startNext(): void {
     if (this.#running) return;
-    this.#onIdle?.();
+    this.#idle?.resolve();
     const next = this.#next;
     if (next === undefined || this.#held) return;
     this.#next = undefined;
@@ -345,10 +395,12 @@ export class BufferedBackend implements Backend {
   async #holdCommits(): Promise<void> {
     this.#held = true;
     if (this.#running) {
-      await new Promise<void>((resolve) => {
-        this.#onIdle = resolve;
-      });
-      this.#onIdle = undefined;
+      this.#idle = new Deferred<void>();
+      try {
+        await this.#idle.promise;
+      } finally {
+        this.#idle = undefined;
+      }
     }
     // An engine may finish a commit before it is durable, and the copy must not become durable
     // first.

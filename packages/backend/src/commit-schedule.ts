@@ -4,7 +4,7 @@
  * wait for a commit. The schedule tracks the durable index, up to which the WAL can be released.
  *
  * A failed commit is fatal, because the store can no longer be trusted to follow the log. A slow one
- * never is: see docs/internals/slow-disks.md.
+ * never is, nor one that waits for space: see docs/internals/slow-disks.md.
  */
 import { type Clock, Deferred, type Timer } from '@quorate/base';
 import type { Backend } from './backend.ts';

@@ -49,7 +49,7 @@ export interface DefragmentHost {
   readonly crash: CrashPoints;
   engine(): Engine;
   hasOpenViews(): boolean;
-  /** Pauses new commits, and resolves when none is running. */
+  /** Pauses new commits, and resolves when none is running. Rejects if the running one lacks disk space. */
   holdCommits(): Promise<void>;
   releaseCommits(): void;
   /** Makes `copy` the live store. `afterClose` is called once the previous one has closed. */
@@ -95,6 +95,11 @@ export class Defragmenter implements RunningCopy {
 
   giveWay(reason: string): void {
     if (this.canGiveWay) this.#copying?.fail(new StorageError('backend', 'write', reason));
+  }
+
+  /** Fails a run of any priority with `error`, unless it is in its final steps. */
+  abandon(error: StorageError): void {
+    this.#copying?.fail(error);
   }
 
   /** Records changes that the live store has committed. */

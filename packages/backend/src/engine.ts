@@ -20,6 +20,7 @@ export interface Engine {
   /**
    * Writes `changes` as one atomic batch, which is readable once `done` resolves. Must not be
    * called again before `done` settles. Hits the crash points after the commit and after the flush.
+   * If `done` rejects because the disk is full, the store is unchanged and the batch can be written again.
    */
   write(changes: ChangeSet): Commit;
   sizeBytes(): number;

@@ -1,7 +1,7 @@
 /**
  * The file system interface for the WAL and snapshots. Production implements it with node:fs, and
  * the simulator with a disk that loses unsynced data. A rejected promise is an I/O failure, which
- * callers treat as fatal and never retry.
+ * callers treat as fatal, unless the disk is full and they can rewrite every byte.
  */
 
 /**

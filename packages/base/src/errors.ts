@@ -37,8 +37,8 @@ export type StorageSubject = 'wal' | 'backend' | 'snapshot' | 'data-dir';
 export type StorageVerb = 'open' | 'read' | 'write' | 'sync' | 'rename' | 'remove' | 'list' | 'lock' | 'verify';
 
 /**
- * A file or directory operation failed, as in "cannot sync wal: EIO". It is never retried, because
- * a successful sync after a failed one does not prove that the data is durable.
+ * A file or directory operation failed, as in "cannot sync wal: EIO". A sync is never retried by
+ * itself, because a successful sync after a failed one does not prove that the data is durable.
  */
 export class StorageError extends FatalError {
   static {
@@ -54,8 +54,8 @@ export class StorageError extends FatalError {
     this.name = 'StorageError';
     this.subject = subject;
     this.verb = verb;
-    const code = (cause as { readonly code?: unknown } | undefined)?.code;
-    if (typeof code === 'string') this.code = code;
+    const code = systemCodeOf(cause);
+    if (code !== undefined) this.code = code;
   }
 }
 
@@ -86,6 +86,21 @@ export class UnsupportedError extends FatalError {
     super(`written by a later version: ${what}; install a version that knows it`, facts);
     this.name = 'UnsupportedError';
   }
+}
+
+/** Returns whether an operation failed for lack of disk space or inodes, or because of a disk quota. */
+export function isDiskFull(error: unknown): boolean {
+  const code = systemCodeOf(error);
+  return code === 'ENOSPC' || code === 'EDQUOT';
+}
+
+/** EDQUOT on Linux, and on macOS and BSD. Node.js has no name for it, and reports an unknown error. */
+const quotaErrnos: readonly unknown[] = [-122, -69];
+
+function systemCodeOf(error: unknown): string | undefined {
+  const { code, errno } = (error ?? {}) as { readonly code?: unknown; readonly errno?: unknown };
+  if (quotaErrnos.includes(errno)) return 'EDQUOT';
+  return typeof code === 'string' ? code : undefined;
 }
 
 function formatFields(facts: LogFields): string {

@@ -18,6 +18,7 @@ export { closestName, editDistance } from './edit-distance.ts';
 export {
   CorruptionError,
   FatalError,
+  isDiskFull,
   type LogFields,
   StorageError,
   type StorageSubject,
@@ -34,6 +35,7 @@ export {
   type FlagValues,
   flagName,
 } from './flags.ts';
+export { type DiskRetry, FullDiskRetry, fullDiskBackoff, noDiskRetry, withDiskRetry } from './full-disk-retry.ts';
 export { DurationError, parseGoDuration } from './go-duration.ts';
 export { parseGoDigits } from './go-number.ts';
 export { Heap } from './heap.ts';

@@ -93,6 +93,8 @@ export interface MemberHostContext {
   /** Additional methods for the peer port. */
   readonly peerMethods: readonly ServiceMethod[];
   readonly health: ReplicaHealth;
+  /** Returns whether the replica has opened, so that no caller is waiting for this member's startup. */
+  readonly isOpen: () => boolean;
 }
 
 /** The runtime and the ports for one member. The ports also respond while there is no member yet. */
@@ -424,6 +426,7 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
   #hostContext(stop: AbortSignal): MemberHostContext {
     return {
       stop,
+      isOpen: () => this.isOpen,
       // A peer's rejection only prompts a search and a report, because the peer may be a forced copy.
       onRejected: () => {
         memberIn(this.#state.phase)?.search().catch(this.#options.onFatal);

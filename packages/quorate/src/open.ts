@@ -1,5 +1,5 @@
 /** `open`: validates the options, locks the data directory and starts the replica. */
-import { StorageError, unlessAborted, withSignal } from '@quorate/base';
+import { isDiskFull, StorageError, unlessAborted, withSignal } from '@quorate/base';
 import { TlsError } from '@quorate/rpc/tls';
 import { StartError } from '@quorate/server';
 import { withOwnMember } from './cluster-options.ts';
@@ -86,11 +86,12 @@ function withAbsolutePath(options: OpenOptions, { resolvePath }: Platform): Open
 
 /** Adds the free space that a startup needs to the error of a full disk. Returns other errors unchanged. */
 function withNeededSpace(error: unknown, options: OpenOptions): unknown {
-  if (!(error instanceof StorageError) || error.code !== 'ENOSPC' || 'neededBytes' in error.context) return error;
+  if (!(error instanceof StorageError) || !isDiskFull(error) || 'neededBytes' in error.context) return error;
   const { logWindowBytesMax, walSegmentBytes } = memberConfigOf(options);
   // The newest segment is rewritten, the next one is preallocated, and the log is replayed into the store.
   const neededBytes = 2 * walSegmentBytes + logWindowBytesMax;
-  const reason = `no space left on device: open() needs up to ${Math.ceil(neededBytes / 1024 ** 2)} MiB of free disk space`;
+  const cause = error.code === 'EDQUOT' ? 'disk quota exceeded' : 'no space left on device';
+  const reason = `${cause}: open() needs up to ${Math.ceil(neededBytes / 1024 ** 2)} MiB of free disk space`;
   return new StorageError(error.subject, error.verb, reason, { ...error.context, neededBytes }, error);
 }
 

@@ -5,7 +5,7 @@
 
 import { type ApplyResult, release } from '@quorate/apply';
 import type { AuthStore } from '@quorate/auth';
-import { CorruptionError, type MemberId, Problems } from '@quorate/base';
+import { CorruptionError, FullDiskRetry, isDiskFull, type MemberId, Problems } from '@quorate/base';
 import { Calls } from '@quorate/client/internal';
 import {
   AlarmType,
@@ -135,6 +135,8 @@ export class Member implements MemberServices {
   readonly reads: ReadIndex;
   readonly #layers: Layers;
   readonly #wal: Wal;
+  /** Undefined if a full disk is fatal. */
+  readonly #retry: FullDiskRetry | undefined;
   readonly #leaseKeeper: LeaseKeeper;
   readonly #admission: PeerAdmission;
   readonly #changes: MembershipChanges;
@@ -177,11 +179,15 @@ export class Member implements MemberServices {
     const { memory } = runtime;
     memory?.observe(meter);
     this.memory = memory;
-    const disk = diskLimitOf(config, runtime, { state: () => live.current, log: () => consensus.rawNode });
+    const retry = runtime.limitsToDisk === true ? new FullDiskRetry(clock) : undefined;
+    this.#retry = retry;
+    if (retry !== undefined) wal.retryOnFullDisk(retry);
+    const disk = diskLimitOf(config, runtime, { retry, state: () => live.current, log: () => consensus.rawNode });
     const live: LiveState = new LiveState({
       config,
       runtime,
       disk,
+      retry,
       identity,
       wal,
       pendingRecoveryIndex: data.pendingRecoveryIndex,
@@ -332,13 +338,13 @@ export class Member implements MemberServices {
   /**
    * Connects to the peers and starts Raft on the `data` that the member was created with. Resolves
    * when the member is running; use {@link published} to wait until the cluster knows its name and
-   * client URLs. Rejects with CorruptionError for inconsistent data, after closing the files.
+   * client URLs. Rejects for inconsistent data or a full disk, after closing the files.
    */
   async start(data: MemberData, automation: MembershipAutomation): Promise<void> {
     try {
       await this.#run(data, automation);
     } catch (error) {
-      if (!(error instanceof CorruptionError)) throw error;
+      if (!(error instanceof CorruptionError) && !this.#survives(error)) throw error;
       // The state machine closes the store only if it has opened.
       if (!this.#layers.live.isServing) await data.backend.close();
       await this.release();
@@ -429,8 +435,14 @@ export class Member implements MemberServices {
     return this.#layers.consensus.historyGuard.lastPosition;
   }
 
+  /** Whether an operation of the store hangs. A wait for disk space does not count, because a restart cannot end it. */
   get isStoreStalled(): boolean {
-    return this.#layers.live.isStalled;
+    return this.#layers.live.current?.backend.isStalled ?? false;
+  }
+
+  /** Resolves with the error of the first write that has to wait for disk space. Undefined if none ever waits. */
+  get firstFullDiskError(): Promise<unknown> | undefined {
+    return this.#retry?.firstError;
   }
 
   /** Elapsed time of the WAL write in progress, or 0. */
@@ -554,12 +566,21 @@ export class Member implements MemberServices {
     consensus.rejectRequests(new KvError('stopped'));
     this.#leaseKeeper.stop();
     this.#admission.stop();
+    this.#retry?.stop();
+    // As in a crash, what a full disk prevents is either unacknowledged, or replayed from the WAL.
+    const ignoreFullDisk = (error: unknown): void => {
+      if (!this.#survives(error)) throw error;
+    };
     await runtime.peers.stop();
-    await consensus.node.stop();
+    await consensus.node.stop().catch(ignoreFullDisk);
     await runtime.listThreads?.close();
     consensus.dropRetainedLog();
-    await live.close();
-    await this.#wal.close();
+    await live.close().catch(ignoreFullDisk);
+    await this.#wal.close().catch(ignoreFullDisk);
+  }
+
+  #survives(error: unknown): boolean {
+    return this.#retry !== undefined && isDiskFull(error);
   }
 
   /** Opens the state machine, connects to the peers and starts Raft. */
@@ -639,6 +660,7 @@ export class Member implements MemberServices {
     });
     let noSpaceSinceMs: number | undefined;
     consensus.onTick(() => {
+      problems.report('full disk', disk?.problem);
       if (!live.isServing) return;
       watching.tick();
       const { alarms, store } = live.state;
@@ -647,7 +669,6 @@ export class Member implements MemberServices {
       const isUsageStale = usage.pressure === 'none' && clock.nowMs() - (noSpaceSinceMs ?? -Infinity) < usageLagMs;
       if (!isUsageStale && !this.#autoDefragmenter.isEstimating)
         problems.report('alarm', activeAlarm(alarms, usage, this.config.disarmNoSpace));
-      problems.report('full disk', disk?.problem);
       problems.report('reads', kv.expensiveReads);
       problems.report('backups', maintenance.unfinishedBackup);
     });
@@ -661,7 +682,7 @@ export class Member implements MemberServices {
 function diskLimitOf(
   { walSegmentBytes: segmentBytes }: MemberConfig,
   { clock, disk, limitsToDisk }: Runtime,
-  parts: Pick<DiskLimitOptions, 'log' | 'state'>,
+  parts: Pick<DiskLimitOptions, 'log' | 'retry' | 'state'>,
 ): DiskLimit | undefined {
   if (limitsToDisk !== true) return undefined;
   return new DiskLimit({ ...parts, clock, segmentBytes, freeBytes: () => disk.freeBytes() });

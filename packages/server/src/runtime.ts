@@ -79,7 +79,10 @@ export interface Runtime {
   readonly random: Random;
   /** File system rooted at the member's directory. The WAL is in `wal`. */
   readonly disk: Disk;
-  /** Whether the free space of {@link disk} limits the store, like a lower quota. Default: false. */
+  /**
+   * Whether the free space of {@link disk} limits the store, like a lower quota, and a disk that is
+   * full anyway stalls the member instead of being fatal. Default: false.
+   */
   readonly limitsToDisk?: boolean | undefined;
   /** Returns a number that grows when the process reads from disk. Default: slow reads count as disk reads. */
   readonly countDiskReads?: (() => number) | undefined;

@@ -4,8 +4,16 @@
  * segment is acknowledged. A seal thus proves that a successor existed, so losing the newest
  * segment is always detected.
  */
-import { type CrashPoints, type Disk, type DiskFile, joinPath } from '@quorate/base';
-import { encodeSegmentHeader } from './format.ts';
+import {
+  type CrashPoints,
+  type Disk,
+  type DiskFile,
+  type DiskRetry,
+  isDiskFull,
+  joinPath,
+  withDiskRetry,
+} from '@quorate/base';
+import { encodeSegmentHeader, type SegmentHeader } from './format.ts';
 import type { SegmentStart } from './group.ts';
 import { orClose, withFile } from './open-file.ts';
 import { type SegmentName, segmentName, tornSuffix } from './segment-name.ts';
@@ -41,39 +49,38 @@ export class SegmentFiles {
   }
 
   /** Writes a group into the active segment and makes it durable. */
-  async write(position: number, chunks: readonly Uint8Array[], sizeBytes: number): Promise<void> {
+  async write(position: number, chunks: readonly Uint8Array[], sizeBytes: number, retry: DiskRetry): Promise<void> {
     const active = this.#active!;
     try {
       await active.file.writeAndSync(position, chunks);
     } catch (error) {
-      throw storageError('sync', this.#path(active.name), error);
+      const path = this.#path(active.name);
+      const rewrite = (): Promise<void> => onDisk('sync', path, () => active.file.writeAndSync(position, chunks));
+      await retry.after(storageError('sync', path, error), rewrite);
     }
     this.#spare.prepare((position + sizeBytes) / active.sizeBytes, sizeBytes);
   }
 
   /** Starts a segment by writing its header and first group, then seals the previous one. */
-  async begin(start: SegmentStart, firstGroup: readonly Uint8Array[]): Promise<void> {
+  async begin(start: SegmentStart, firstGroup: readonly Uint8Array[], retry: DiskRetry): Promise<void> {
     const { crash, directory } = this.#options;
     const { header, seal } = start;
     crash.hit('walBeforeCut');
-    const file = await this.#spare.take(header.sizeBytes);
-    crash.hit('walAfterPreallocate');
     const name = segmentName(header.sequence, header.firstIndex);
-    const path = this.#path(name);
+    const file = await withDiskRetry(retry, () => this.#create(this.#path(name), header, firstGroup));
     await orClose(file, async () => {
-      await onDisk('sync', path, () => file.writeAndSync(0, [encodeSegmentHeader(header), ...firstGroup]));
-      crash.hit('walAfterSegmentHeader');
-      await onDisk('rename', path, () => this.#disk.rename(this.#spare.path, path));
       crash.hit('walAfterRename');
+      // Never retried, because the changes that a failed directory sync may have lost cannot be written again.
       await onDisk('sync', directory, () => this.#disk.syncDirectory(directory));
       crash.hit('walAfterDirectorySync');
     });
     const before = this.#active;
     this.#active = { name, file, sizeBytes: header.sizeBytes };
     if (before === undefined || seal === undefined) return;
-    await onDisk('sync', this.#path(before.name), () =>
-      withFile(before.file, () => before.file.writeAndSync(seal.position, [seal.bytes])),
-    );
+    const path = this.#path(before.name);
+    const writeSeal = (): Promise<void> =>
+      onDisk('sync', path, () => before.file.writeAndSync(seal.position, [seal.bytes]));
+    await onDisk('sync', path, () => withFile(before.file, () => withDiskRetry(retry, writeSeal)));
     this.#closed.push(before.name);
   }
 
@@ -81,8 +88,8 @@ export class SegmentFiles {
    * Removes segments with no live entries above `index`. They are removed oldest first, with a sync
    * after each, so that a crash leaves no gap. Releases are serialized.
    */
-  release(index: number): Promise<void> {
-    const released = this.#releasing.then(() => this.#release(index));
+  release(index: number, retry: DiskRetry): Promise<void> {
+    const released = this.#releasing.then(() => this.#release(index, retry));
     // The caller handles the error; this promise chain only serializes releases.
     this.#releasing = released.catch(() => {});
     return released;
@@ -98,18 +105,40 @@ export class SegmentFiles {
     }
   }
 
-  async #release(index: number): Promise<void> {
+  /** Builds a segment under a temporary name, and renames it. No attempt continues with the file of a failed one. */
+  async #create(path: string, header: SegmentHeader, firstGroup: readonly Uint8Array[]): Promise<DiskFile> {
+    const { crash } = this.#options;
+    try {
+      const file = await this.#spare.take(header.sizeBytes);
+      crash.hit('walAfterPreallocate');
+      await orClose(file, async () => {
+        await onDisk('sync', path, () => file.writeAndSync(0, [encodeSegmentHeader(header), ...firstGroup]));
+        crash.hit('walAfterSegmentHeader');
+        await onDisk('rename', path, () => this.#disk.rename(this.#spare.path, path));
+      });
+      return file;
+    } catch (error) {
+      // The store may need the partial segment's space. If this fails, the next attempt or startup removes it.
+      if (isDiskFull(error)) await this.#disk.remove(this.#spare.path).catch(() => {});
+      throw error;
+    }
+  }
+
+  async #release(index: number, retry: DiskRetry): Promise<void> {
     const { crash, directory } = this.#options;
     const released = this.#countReleasable(index);
     if (released === 0) return;
     crash.hit('walBeforeRelease');
     for (let i = 0; i < released; i++) {
       const path = this.#path(this.#closed[0]!);
-      await onDisk('remove', path, async () => {
-        await this.#disk.remove(path + tornSuffix);
-        await this.#disk.remove(path);
-        await this.#disk.syncDirectory(directory);
-      });
+      // On a copy-on-write file system, even a removal needs space.
+      await withDiskRetry(retry, () =>
+        onDisk('remove', path, async () => {
+          await this.#disk.remove(path + tornSuffix);
+          await this.#disk.remove(path);
+        }),
+      );
+      await onDisk('remove', path, () => this.#disk.syncDirectory(directory));
       this.#closed.shift();
       crash.hit('walMidRelease');
     }

@@ -1,18 +1,20 @@
 /**
  * The write-ahead log, with group commit. At most one write is in flight, and entries appended in
- * the meantime form the next group, so batches grow with load without a timer. Any disk error is
- * permanent and is never retried, because a successful sync after a failed one proves nothing. All
- * later calls fail with the same error.
+ * the meantime form the next group, so batches grow with load without a timer. A disk error is
+ * permanent, and all later calls fail with it. Only after {@link Wal.retryOnFullDisk} is a group that
+ * found no space written again.
  */
 import {
   type Counter,
   type CrashPoints,
   Deferred,
+  type DiskRetry,
   exponentialBuckets,
   FatalError,
   type Histogram,
   invariant,
   type Meter,
+  noDiskRetry,
   StorageError,
   type Timer,
 } from '@quorate/base';
@@ -78,6 +80,20 @@ export class Wal {
   #idleTimer: Timer | undefined = undefined;
   #lastSyncMs = 0;
   #syncStartedAtMs: number | undefined = undefined;
+  #retry = noDiskRetry;
+  /** Times each attempt separately, so that a wait for space is not mistaken for a slow or hung disk. */
+  readonly #groupRetry: DiskRetry = {
+    after: (error, attempt) => {
+      this.#syncStartedAtMs = undefined;
+      return this.#retry.after(error, () => {
+        this.#syncStartedAtMs = this.#options.clock.nowMs();
+        return attempt().catch((nextError: unknown) => {
+          this.#syncStartedAtMs = undefined;
+          throw nextError;
+        });
+      });
+    },
+  };
   #failure: FatalError | undefined = undefined;
   #isClosed = false;
   #closing: Promise<void> | undefined = undefined;
@@ -177,6 +193,11 @@ export class Wal {
     return this.#syncStartedAtMs;
   }
 
+  /** Makes writes wait for space instead of failing the log. Stop `retry` before closing the log. */
+  retryOnFullDisk(retry: DiskRetry): void {
+    this.#retry = retry;
+  }
+
   /**
    * Stages a snapshot mark, entries and a hard state, in that order. They become durable atomically
    * when a later sync() resolves. Entries replace those at the same and higher indexes. A mark
@@ -219,7 +240,7 @@ export class Wal {
       mark: this.#durableMark,
     });
     try {
-      await this.#files.release(index);
+      await this.#files.release(index, this.#retry);
     } catch (error) {
       this.#fail(error);
       throw error;
@@ -274,8 +295,9 @@ export class Wal {
 
   #write(group: Group): Promise<void> {
     this.#crash.hit('walAfterAppendBeforeSync');
-    if (group.segmentStart !== undefined) return this.#files.begin(group.segmentStart, group.chunks());
-    return this.#files.write(group.position, group.chunks(), group.sizeBytes);
+    const retry = this.#groupRetry;
+    if (group.segmentStart !== undefined) return this.#files.begin(group.segmentStart, group.chunks(), retry);
+    return this.#files.write(group.position, group.chunks(), group.sizeBytes, retry);
   }
 
   #markDurable(group: Group, startedMs: number): void {

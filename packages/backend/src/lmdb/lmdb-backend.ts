@@ -12,12 +12,12 @@
  * - Rows without their own checksum get one.
  * - Keys are latin1 strings prefixed with the bucket id, so one transaction covers all buckets.
  *
- * After a failed commit the process must exit. `process.exit` syncs nothing in this mode, but
+ * After a failed commit the process must exit, unless the disk was full. `process.exit` syncs nothing in this mode, but
  * unlike SIGKILL or abort, it waits for a hung write.
  */
 import { close } from 'node:fs';
 import { promisify } from 'node:util';
-import type { Clock, CrashPoints, Key } from '@quorate/base';
+import { type Clock, type CrashPoints, isDiskFull, type Key } from '@quorate/base';
 import { withNodeImmediates } from '@quorate/base/node';
 import { nativeAddon, open, type RootDatabase } from 'lmdb';
 import type { BackendView, Commit, PinnedRows, Row, RowRange, RowSize, RowVisit } from '../backend.ts';
@@ -28,7 +28,8 @@ import { PutBatch } from '../put-batch.ts';
 import { openValue, sealValue } from '../row-checksum.ts';
 import { type RowCursor, takeRows, visitRows } from '../row-cursor.ts';
 import type { ChangeSet } from '../write-buffer.ts';
-import { openError, readError, silenceFailures, writeError } from './lmdb-error.ts';
+import { FileTail } from './file-tail.ts';
+import { type FailedCommit, openError, readError, silenceFailures, writeError } from './lmdb-error.ts';
 import { readersMax } from './lock-file.ts';
 import { keepFreedMemory } from './malloc-threshold.ts';
 import { openForReads } from './open-for-reads.ts';
@@ -67,6 +68,7 @@ interface UntypedOptions {
   readonly permissionsMode: number;
   readonly batchStartThreshold: number;
   readonly maxFreeSpaceToRetain: number;
+  readonly trackMetrics: boolean;
 }
 
 /**
@@ -90,6 +92,8 @@ interface LmdbStats extends TreeStats {
   readonly entryCount: number;
   readonly pageSize: number;
   readonly lastPageNumber: number;
+  /** Number of times that a transaction has written all of its dirty pages. */
+  readonly pageFlushes: number;
   /** Statistics of the free page tree. */
   readonly free: TreeStats;
 }
@@ -114,6 +118,7 @@ export class LmdbEngine implements Engine {
   readonly #rows: RowWriter;
   readonly #path: string;
   readonly #file: FileRowSource;
+  readonly #tail: FileTail;
   readonly #crash: CrashPoints;
   readonly #pool: PoolMonitor;
   readonly #read: ReadCall | undefined;
@@ -124,6 +129,8 @@ export class LmdbEngine implements Engine {
   #sizeInUseBytes = 0;
   #viewCount = 0;
   #commits = 0;
+  /** {@link LmdbStats.pageFlushes} before the running commit. */
+  #pageFlushes = 0;
 
   /** Opens or creates the store. Throws StorageError. */
   constructor(options: LmdbOptions) {
@@ -134,7 +141,8 @@ export class LmdbEngine implements Engine {
     this.#database = openDatabase(options, this.#codec, this.#values);
     this.#rows = new RowWriter(this.#database, this.#database.getStats().pageSize);
     // Open the descriptor now, because defragmentation renames the file later.
-    this.#file = { descriptor: openFile(options), id: ++filesOpened };
+    this.#file = { descriptor: openFile(options, openForReads), id: ++filesOpened };
+    this.#tail = openFile(options, (path) => new FileTail(path));
     this.#removed = new RemovedValues(this.#file.descriptor, monitoredReads(options));
     this.#prefetcher = new GetPrefetcher(readerOf(this.#file.descriptor));
     this.#measure();
@@ -246,6 +254,7 @@ export class LmdbEngine implements Engine {
 
   async close(): Promise<void> {
     await this.#database.close();
+    await this.#pool.watch(this.#tail.close());
     // Close in the thread pool, because the last close of an unlinked file frees its space, which
     // is slow.
     await this.#pool.watch(promisify(close)(this.#file.descriptor));
@@ -262,11 +271,31 @@ export class LmdbEngine implements Engine {
   };
 
   readonly #failCommit = async (error: unknown): Promise<never> => {
-    throw await writeError(error, this.#path);
+    const failure = await writeError(error, this.#path, {
+      stage: () => this.#failedStage(),
+      extendFile: () => this.#pool.watch(this.#tail.extend()),
+    });
+    if (!isDiskFull(failure)) throw failure;
+    this.#measure();
+    // The WAL may need the space of the abandoned pages. If they stay, the next attempt overwrites them.
+    await this.#pool.watch(this.#tail.trim(this.#sizeBytes)).catch(() => {});
+    throw failure;
   };
+
+  #failedStage(): ReturnType<FailedCommit['stage']> {
+    try {
+      // After a failed write of the meta page, lmdb starts no transaction.
+      this.#database.resetReadTxn();
+      this.#database.getBinaryFast('');
+    } catch {
+      return 'meta page';
+    }
+    return this.#database.getStats().pageFlushes === this.#pageFlushes ? 'pages' : 'sync';
+  }
 
   #measure(): void {
     const stats = this.#database.getStats();
+    this.#pageFlushes = stats.pageFlushes;
     this.#hasLargeValues = stats.overflowPages > 0;
     this.#sizeBytes = (stats.lastPageNumber + 1) * stats.pageSize;
     this.#sizeInUseBytes = (pagesOf(stats) + pagesOf(stats.free) + metaPages) * stats.pageSize;
@@ -300,6 +329,8 @@ function openDatabase(options: LmdbOptions, codec: KeyCodec, values: ValueReader
     // changed. It misses pages that one commit both allocates and frees, as its own growing records
     // can, and then corrupts the list on disk.
     maxFreeSpaceToRetain: 0,
+    // Only its counters tell a short write from a failed sync, because lmdb reports both as EIO.
+    trackMetrics: true,
   } as const satisfies Parameters<typeof open>[0] & UntypedOptions;
   try {
     const database = open<Buffer, Key | Buffer>(settings) as unknown as Database;
@@ -315,9 +346,9 @@ function monitoredReads({ pool, read }: LmdbOptions): ReadCall {
   return read === undefined ? pool.groupedReads() : (...args) => pool.watch(read(...args), () => true);
 }
 
-function openFile({ path, mapSizeBytes }: LmdbOptions): number {
+function openFile<T>({ path, mapSizeBytes }: LmdbOptions, openAt: (path: string) => T): T {
   try {
-    return openForReads(path);
+    return openAt(path);
   } catch (error) {
     throw openError(error, path, mapSizeBytes);
   }

@@ -1,23 +1,64 @@
+import { constants } from 'node:os';
+import { CorruptionError, isDiskFull } from '@quorate/base';
 import { expect, test } from 'vitest';
-import { writeError } from './lmdb-error.ts';
+import { type FailedCommit, openError, readError, writeError } from './lmdb-error.ts';
 
-const mebibyte = 1024 * 1024;
+const { EDQUOT = 122 } = constants.errno;
+const printed = ': Attempting to write page at position 8192, size 4096, blocks 1, buffer sizes 4096 -620770848 0';
+const noSpace = { reason: 'no space left on device', code: 'ENOSPC' };
+const overQuota = { reason: 'disk quota exceeded', code: 'EDQUOT' };
+const fatal = { reason: 'what lmdb says', code: undefined };
 
-test.each([
-  { code: 5, freeBytes: 4096, expected: 'no space left on device', told: 'ENOSPC' },
-  { code: 5, freeBytes: 2 * mebibyte, expected: 'no space left on device', told: 'ENOSPC' },
-  { code: 5, freeBytes: 100 * mebibyte, expected: 'what lmdb says', told: 5 },
-  { code: 28, freeBytes: 100 * mebibyte, expected: 'no space left on device', told: 'ENOSPC' },
-  { code: 27, freeBytes: 0, expected: 'what lmdb says', told: 27 },
-])(
-  'reports error $code with $freeBytes bytes free as "$expected"',
-  async ({ code, freeBytes, expected, told: reportedCode }) => {
-    const detail = ': Attempting to write page at position 8192, size 4096, blocks 1, buffer sizes 4096 -620770848 0';
-    const reason = Object.assign(new Error(`what lmdb says${detail}`), { code });
-    const error = Object.assign(new Error('Commit failed'), { commitError: Promise.reject(reason) });
-    const reported = await writeError(error, '/data/db', () => Promise.resolve(freeBytes));
-    expect(reported.message).toBe(`cannot write backend: ${expected} (path=/data/db)`);
-    expect(reported.cause).toMatchObject({ message: expected, code: reportedCode });
-    expect(reported.code).toBe(reportedCode === 'ENOSPC' ? reportedCode : undefined);
-  },
-);
+interface Failure {
+  readonly errno: number;
+  readonly stage: ReturnType<FailedCommit['stage']>;
+  readonly detail?: string;
+  /** The fields of the error with which appending to the file fails. */
+  readonly extension?: object;
+}
+
+test.each<[string, Failure, { reason: string; code: string | undefined }]>([
+  ['a write without space', { errno: 28, stage: 'pages', detail: printed }, noSpace],
+  ['a write beyond the quota', { errno: EDQUOT, stage: 'pages', detail: printed }, overQuota],
+  ['a sync without space', { errno: 28, stage: 'sync' }, noSpace],
+  ['a short write on a full disk', { errno: 5, stage: 'pages', extension: { code: 'ENOSPC' } }, noSpace],
+  ['a short write at the quota', { errno: 5, stage: 'pages', extension: { code: 'UNKNOWN', errno: -122 } }, overQuota],
+  ['a short write after which space was freed', { errno: 5, stage: 'pages' }, noSpace],
+  [
+    'a short write on a failing disk',
+    { errno: 5, stage: 'pages', extension: { code: 'EIO' } },
+    { reason: 'what Node.js says', code: 'EIO' },
+  ],
+  [
+    'EIO of a write on a full disk',
+    { errno: 5, stage: 'pages', detail: printed, extension: { code: 'ENOSPC' } },
+    fatal,
+  ],
+  ['EIO of a sync on a full disk', { errno: 5, stage: 'sync', extension: { code: 'ENOSPC' } }, fatal],
+  ['a file that is too large', { errno: 27, stage: 'pages', detail: printed }, fatal],
+])('classifies %s', async (_, failure, { reason, code }) => {
+  const error = await errorOf(failure);
+  expect([error.message, error.code]).toEqual([`cannot write backend: ${reason} (path=/data/db)`, code]);
+});
+
+test('reports a failed write of the meta page as neither a full disk nor corruption', async () => {
+  const panic = new Error('MDB_PANIC: Update of meta page failed or environment had fatal error');
+  for (const error of [await errorOf({ errno: 28, stage: 'meta page' }), readError(panic)]) {
+    expect(error.message).toContain('cannot write backend: the meta page was not updated');
+    expect([isDiskFull(error), error instanceof CorruptionError]).toEqual([false, false]);
+  }
+});
+
+test('names the full disk on which a store cannot be created', () => {
+  const error = openError(Object.assign(new Error('No space left on device'), { code: 28 }), '/data/db', 0);
+  expect(error.code).toBe('ENOSPC');
+});
+
+function errorOf({ errno, stage, detail = '', extension }: Failure): ReturnType<typeof writeError> {
+  const reason = Object.assign(new Error(`what lmdb says${detail}`), { code: errno });
+  const error = Object.assign(new Error('Commit failed'), { commitError: Promise.reject(reason) });
+  const extendFile = async (): Promise<void> => {
+    if (extension !== undefined) throw Object.assign(new Error('what Node.js says'), extension);
+  };
+  return writeError(error, '/data/db', { stage: () => stage, extendFile });
+}

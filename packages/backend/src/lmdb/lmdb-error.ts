@@ -1,12 +1,20 @@
 /** Translates lmdb errors, such as a full disk, into messages for operators. */
-import { CorruptionError, StorageError } from '@quorate/base';
+import { constants } from 'node:os';
+import { CorruptionError, isDiskFull, type LogFields, StorageError } from '@quorate/base';
 import { withoutPrinted } from './printed-errors.ts';
-import { freeBytesAt } from './store-files.ts';
 
-/** The Linux errno values that lmdb's errors carry. */
-const errno = { io: 5, noMemory: 12, noSpace: 28 } as const;
-/** With less free space than this, a short write is attributed to a full disk. On XFS, one can leave about 2 MiB free. */
-const fullBelowBytes = 8 * 1024 * 1024;
+/** What an engine can find out about a commit that has just failed. */
+export interface FailedCommit {
+  /** Returns the step that failed. A commit writes its pages, syncs them, and then writes the meta page. */
+  stage(): 'pages' | 'sync' | 'meta page';
+  /** Appends to the file, and rejects with the system's error if that fails. */
+  extendFile(): Promise<void>;
+}
+
+/** The errno values that lmdb's errors carry, except on Windows. */
+const errno = { io: 5, noMemory: 12, noSpace: 28, quota: constants.errno.EDQUOT ?? 122 } as const;
+const noSpace = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+const overQuota = Object.assign(new Error('disk quota exceeded'), { code: 'EDQUOT' });
 
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
@@ -15,36 +23,41 @@ export function messageOf(error: unknown): string {
 /** Converts an lmdb read error to CorruptionError or StorageError. */
 export function readError(error: unknown): StorageError {
   const message = messageOf(error);
+  if (message.startsWith('MDB_PANIC')) return metaPageError(message, {});
   if (isCorruption(error)) return new CorruptionError('backend', message, {});
   return new StorageError('backend', 'read', message, {}, error);
 }
 
 export function openError(error: unknown, path: string, mapSizeBytes: number): StorageError {
   if (isCorruption(error)) return new CorruptionError('backend', messageOf(error), { path });
+  const failure = systemErrorOf(error);
+  if (isDiskFull(failure)) return new StorageError('backend', 'open', failure.message, { path }, failure);
   if (codeOf(error) !== errno.noMemory) return new StorageError('backend', 'open', messageOf(error), { path }, error);
   const reason = 'not enough address space to map the store, raise or remove its limit (ulimit -v)';
   return new StorageError('backend', 'open', reason, { path, neededBytes: mapSizeBytes }, error);
 }
 
 /**
- * Converts a failed commit to a StorageError. lmdb reports the cause in a second promise.
- * `freeBytes` returns the free space on the disk that holds `path`.
+ * Converts a failed commit to a StorageError. Its code names a full disk only if the store is
+ * unchanged, so that the batch can be written again.
  */
-export async function writeError(
-  error: unknown,
-  path: string,
-  freeBytes: (path: string) => Promise<number> = freeBytesAt,
-): Promise<StorageError> {
+export async function writeError(error: unknown, path: string, commit: FailedCommit): Promise<StorageError> {
+  // lmdb reports the cause in a second promise.
   const hidden = (error as { commitError?: Promise<unknown> }).commitError;
   let cause = error;
   await hidden?.catch((reason: unknown) => {
     cause = reason;
   });
   const message = withoutPrinted(messageOf(cause));
-  const isFull = await isDiskFull(cause, () => freeBytes(path));
-  const reason = isFull ? 'no space left on device' : message;
-  const code = isFull ? 'ENOSPC' : codeOf(cause);
-  return new StorageError('backend', 'write', reason, { path }, Object.assign(new Error(reason), { code }));
+  const stage = commit.stage();
+  if (stage === 'meta page') return metaPageError(message, { path });
+  // lmdb reports a short write as EIO. It has printed the error of a write that really failed.
+  const isShortWrite = stage === 'pages' && codeOf(cause) === errno.io && message === messageOf(cause);
+  // If the file can grow, space was freed since, or only a large write did not fit.
+  const failure = isShortWrite
+    ? await commit.extendFile().then(() => noSpace, systemErrorOf)
+    : systemErrorOf(cause, message);
+  return new StorageError('backend', 'write', failure.message, { path }, failure);
 }
 
 /**
@@ -74,14 +87,18 @@ export function silenceFailures(database: object): void {
   Object.defineProperty(env, 'startWriting', { value });
 }
 
-/**
- * Returns whether a write failed because the disk is full. lmdb reports a short write, the usual
- * symptom, as EIO.
- */
-async function isDiskFull(error: unknown, freeBytes: () => Promise<number>): Promise<boolean> {
+/** lmdb cannot continue after this, although the file holds either the last commit or the one before it. */
+function metaPageError(reason: string, facts: LogFields): StorageError {
+  const advice = 'check the disk and its free space, then restart this member: no acknowledged write was lost';
+  return new StorageError('backend', 'write', `the meta page was not updated: ${reason}`, { ...facts, advice });
+}
+
+/** Gives the error of a full disk the code that Node.js would, instead of lmdb's number. */
+function systemErrorOf(error: unknown, message = messageOf(error)): Error {
   const code = codeOf(error);
-  if (code === errno.noSpace) return true;
-  return code === errno.io && (await freeBytes().catch(() => Number.POSITIVE_INFINITY)) < fullBelowBytes;
+  if (code === errno.noSpace || code === 'ENOSPC') return noSpace;
+  if (code === errno.quota || isDiskFull(error)) return overQuota;
+  return Object.assign(new Error(message), { code });
 }
 
 function codeOf(error: unknown): unknown {
@@ -93,7 +110,7 @@ function codeOf(error: unknown): unknown {
  * sometimes lmdb reports only that.
  */
 function isCorruption(error: unknown): boolean {
-  return /^MDB_(CORRUPTED|PAGE_NOTFOUND|CURSOR_FULL|PAGE_FULL|INVALID|VERSION_MISMATCH|BAD_VALSIZE|BAD_TXN|PANIC)/.test(
+  return /^MDB_(CORRUPTED|PAGE_NOTFOUND|CURSOR_FULL|PAGE_FULL|INVALID|VERSION_MISMATCH|BAD_VALSIZE|BAD_TXN)/.test(
     messageOf(error),
   );
 }

@@ -17,6 +17,7 @@ import {
   type CrashPoints,
   exponentialBuckets,
   type Histogram,
+  isDiskFull,
   type Logger,
   type Meter,
   noCrashPoints,
@@ -229,12 +230,12 @@ class LmdbBackendFactory implements BackendFactory {
     const engine = await this.#engine(path, crash, size);
     try {
       checkFormat(engine, path);
+      // A previous process's commits may still be only in the page cache.
+      await syncPath(path);
     } catch (error) {
       await engine.close();
       throw error;
     }
-    // A previous process's commits may still be only in the page cache.
-    await syncPath(path);
     return engine;
   }
 
@@ -310,7 +311,13 @@ class LmdbBackendFactory implements BackendFactory {
     const engine = await this.#engine(path, crash, source?.sizeInUseBytes() ?? 0);
     const first = new ChangeSet();
     first.set(formatBucket, formatKey, named ?? Buffer.from(format, 'latin1'));
-    await engine.write(first).durable;
+    try {
+      await engine.write(first).durable;
+    } catch (error) {
+      // The process survives a full disk, and lmdb would share this environment with a later store at its path.
+      if (isDiskFull(error)) await engine.close();
+      throw error;
+    }
     return engine;
   }
 

@@ -30,7 +30,8 @@ export async function prepareLockFile(storePath: string): Promise<void> {
       const { size, blocks } = await file.stat();
       if (size === lockBytes && blocks * blockBytes >= size) return;
       await file.truncate(lockBytes);
-      await file.write(Buffer.alloc(lockBytes), 0, lockBytes, 0);
+      // Unlike write(), this continues after a short write, which would leave the rest unallocated.
+      await file.writeFile(Buffer.alloc(lockBytes));
     } finally {
       await file.close();
     }

@@ -126,7 +126,7 @@ export class EmbeddedHost implements MemberHost {
         unwatchLoop,
         unwatchFiles: this.#unwatchFiles,
       });
-      const known = published(member, this.#context);
+      const known = Promise.race([published(member, this.#context), this.#openFailure(member)]);
       await unlessAborted(unlessAborted(server?.serve(member, known) ?? known, stop), broken);
       return started;
     } catch (error) {
@@ -138,6 +138,16 @@ export class EmbeddedHost implements MemberHost {
   close(): Promise<void> {
     this.#unwatchFiles?.();
     return closePorts(this.#server, this.#portRuntime);
+  }
+
+  /** Rejects if the disk is full while `open` is pending. A member that starts later waits for space. */
+  #openFailure({ firstFullDiskError }: Member): Promise<never> {
+    const { isTakeover, fleet } = this.#context;
+    return new Promise((_, reject) => {
+      void firstFullDiskError?.then((error) => {
+        if (isTakeover !== true && fleet?.isOpen() !== true) reject(error);
+      });
+    });
   }
 }
 

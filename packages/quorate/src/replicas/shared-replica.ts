@@ -6,7 +6,17 @@
  * No timeout is involved: only the owner itself, or the kernel when it exits, releases the lock. A
  * frozen owner therefore delays the other processes, but there are never two owners.
  */
-import { type Backoff, backoffDelayMs, type Clock, Deferred, type Logger, sleep, unlessAborted } from '@quorate/base';
+import {
+  type Backoff,
+  backoffDelayMs,
+  type Clock,
+  Deferred,
+  fullDiskBackoff,
+  isDiskFull,
+  type Logger,
+  sleep,
+  unlessAborted,
+} from '@quorate/base';
 import { ClosedError, RpcError } from '@quorate/client';
 import { type Channel, publicError } from '@quorate/client/internal';
 import { type LeaveMode, MovableChannel, type Replica, type ReplicaStatus } from '@quorate/fleet';
@@ -89,6 +99,7 @@ export class SharedReplica implements Replica {
   #status = noStatus;
   /** The differences that were last warned about, so that each takeover does not repeat them. */
   #differences = '';
+  #hasWarnedOfFullDisk = false;
 
   /** Resolves when calls can be made, in this process or through the owner. */
   static async start(options: SharedReplicaOptions, stop: AbortSignal): Promise<SharedReplica> {
@@ -148,6 +159,24 @@ export class SharedReplica implements Replica {
   }
 
   async #run(): Promise<void> {
+    const { clock, broken, notices } = this.#options;
+    const { signal } = this.#closed;
+    for (let retries = 0; !signal.aborted; retries++) {
+      try {
+        return await this.#followUntilOwner();
+      } catch (error) {
+        if (!isDiskFull(error) || !this.#isOpen || broken.aborted) throw error;
+        if (!this.#hasWarnedOfFullDisk)
+          notices.warn('the disk is too full to take over the data directory; calls wait until there is space', {
+            reason: String(error),
+          });
+        this.#hasWarnedOfFullDisk = true;
+        await sleep(clock, backoffDelayMs(fullDiskBackoff, retries), signal);
+      }
+    }
+  }
+
+  async #followUntilOwner(): Promise<void> {
     const { clock, directory, broken } = this.#options;
     const { signal } = this.#closed;
     const failures: unknown[] = [];
@@ -168,6 +197,7 @@ export class SharedReplica implements Replica {
         return await this.#own(lock);
       } catch (error) {
         await this.#resign();
+        if (isDiskFull(error)) throw error;
         if (failures.push(error) === takeoverAttemptsMax || !this.#isOpen || broken.aborted) throw failures[0];
         await sleep(clock, takeoverRetryMs, signal);
       }
@@ -226,6 +256,7 @@ export class SharedReplica implements Replica {
     this.#options.logger.info(message);
     this.channel.moveTo(channel);
     this.#isOpen = true;
+    this.#hasWarnedOfFullDisk = false;
     this.#opened.resolve();
   }
 

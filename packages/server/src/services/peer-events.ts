@@ -1,7 +1,7 @@
 /** Handles Raft messages and requests from other members. */
 
 import { firstVersion } from '@quorate/apply';
-import { CorruptionError, type MemberId, StorageError } from '@quorate/base';
+import { CorruptionError, isDiskFull, type MemberId, StorageError } from '@quorate/base';
 import {
   KvError,
   Message,
@@ -34,7 +34,7 @@ import type { LiveState } from '../state/live-state.ts';
 
 export interface PeerEventsOptions {
   readonly config: MemberConfig;
-  readonly runtime: Pick<Runtime, 'onFatal'>;
+  readonly runtime: Pick<Runtime, 'limitsToDisk' | 'logger' | 'onFatal'>;
   readonly memberId: MemberId;
   readonly consensus: Pick<Consensus, 'rawNode' | 'node' | 'elections' | 'leadership' | 'historyGuard'>;
   readonly live: LiveState;
@@ -72,8 +72,15 @@ export class PeerEvents implements PeerHandler {
     try {
       await live.transfer.receive(message, chunks, () => consensus.node.offerSnapshot(message));
     } catch (error) {
-      // A local disk failure is fatal. A corrupt stream is the sender's problem.
-      if (error instanceof StorageError && !(error instanceof CorruptionError)) runtime.onFatal(error);
+      if (runtime.limitsToDisk === true && isDiskFull(error)) {
+        runtime.logger.error('the disk is too full for a snapshot, so this member cannot catch up', {
+          reason: String(error),
+          advice: 'free up space for a second copy of the store; the leader keeps retrying',
+        });
+      } else if (error instanceof StorageError && !(error instanceof CorruptionError)) {
+        // Any other local disk failure is fatal. A corrupt stream is the sender's problem.
+        runtime.onFatal(error);
+      }
       throw error;
     }
   }

@@ -19,11 +19,15 @@ import {
   type ClusterId,
   type CrashPoints,
   Deferred,
+  type DiskRetry,
   formatId,
   type Histogram,
   invariant,
+  isDiskFull,
   type Logger,
   type Meter,
+  noDiskRetry,
+  withDiskRetry,
 } from '@quorate/base';
 import { IndexRestore } from '@quorate/mvcc';
 import { ConfState, Header, type Message, SnapshotMetadata } from '@quorate/proto';
@@ -188,6 +192,7 @@ export class Snapshotter {
     invariant(metadata !== undefined, 'snapshot message without metadata');
     await backends.remove(nextStoreName);
     const next = await backends.open(nextStoreName);
+    let index: IndexRestore | undefined;
     try {
       const sink = new StoreSink(next, { clusterId: this.#options.clusterId, metadata, checksum });
       const decoder = new SnapshotDecoder(sink, checksum);
@@ -203,14 +208,18 @@ export class Snapshotter {
       next.put(buckets.meta, completeKey, Buffer.from(String(metadata.index), 'latin1'));
       await this.#metrics.syncing(() => commits.finish());
       crash.hit('snapshotAfterReceiveSync');
-      await next.close();
-      logger.info('received a snapshot', { index: metadata.index, term: metadata.term, from: formatId(message.from) });
-      return sink.index;
+      index = sink.index;
     } catch (error) {
-      await next.close();
+      // The staged rows are discarded anyway, and the partial store may be what fills the disk.
+      await next.close().catch((closeError: unknown) => {
+        if (!isDiskFull(closeError)) throw closeError;
+      });
       await backends.remove(nextStoreName);
       throw error;
     }
+    await next.close();
+    logger.info('received a snapshot', { index: metadata.index, term: metadata.term, from: formatId(message.from) });
+    return index;
   }
 
   /** Sets the in-progress gauge while `install` runs. */
@@ -222,16 +231,18 @@ export class Snapshotter {
    * Replaces the live store, which must be closed, with the snapshot at `index`, and removes the
    * completion marker. Resolves with the key index if one was built during the transfer.
    */
-  async swap(index: number): Promise<IndexRestore | undefined> {
+  async swap(index: number, retry: DiskRetry = noDiskRetry): Promise<IndexRestore | undefined> {
     const { backends, crash } = this.#options;
     const known = this.#phase.at === 'offered' ? this.#phase.incoming.index : undefined;
     crash.hit('snapshotBeforeSwap');
-    const received = await this.receivedIndex();
+    const received = await withDiskRetry(retry, () => this.receivedIndex());
     invariant(received === index, 'the received snapshot is not the one that Raft accepted', { received, index });
     await backends.replace(nextStoreName, storeName);
-    const live = await backends.open(storeName);
-    live.remove(buckets.meta, completeKey);
-    await live.close();
+    await withDiskRetry(retry, async () => {
+      const live = await backends.open(storeName);
+      live.remove(buckets.meta, completeKey);
+      await live.close();
+    });
     crash.hit('snapshotAfterSwap');
     this.#phase = { at: 'idle' };
     return known;

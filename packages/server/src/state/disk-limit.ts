@@ -2,7 +2,7 @@
  * Measures the free space of a store's disk, and holds its writes to the resulting budget, including
  * those that the last measurement does not reflect. See docs/internals/full-disks.md for the invariants.
  */
-import type { Clock, Problem } from '@quorate/base';
+import type { Clock, FullDiskRetry, Problem } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import { type DiskBudget, diskBudgetOf, unlimitedDiskBudget } from '@quorate/quota';
 import type { StateMachine } from './state-machine.ts';
@@ -11,6 +11,7 @@ import { tombstoneBytesOf } from './tombstone-bytes.ts';
 export interface DiskLimitOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly freeBytes: () => Promise<number>;
+  readonly retry?: Pick<FullDiskRetry, 'isWaiting'> | undefined;
   /** The size of a WAL segment. */
   readonly segmentBytes: number;
   /** Returns undefined while no state machine is open. */
@@ -21,6 +22,9 @@ export interface DiskLimitOptions {
 const idleIntervalMs = 1_000;
 /** How long a full disk stays an active problem after a rejection. */
 const problemMs = 10_000;
+const problemMessage = 'the disk is full, so this member rejects writes';
+const exhaustedAdvice = 'free up disk space or inodes, or raise the disk quota, and writes resume automatically';
+const exhaustedDisk: Problem = { level: 'error', message: problemMessage, facts: { advice: exhaustedAdvice } };
 
 export class DiskLimit {
   readonly #options: DiskLimitOptions;
@@ -46,14 +50,20 @@ export class DiskLimit {
     return this.#budget;
   }
 
-  /** Whether further writes have to wait for a measurement. */
+  /** Whether a write of the WAL or the store is waiting for space, whatever the last measurement says. */
+  get isExhausted(): boolean {
+    return this.#options.retry?.isWaiting === true;
+  }
+
+  /** Whether further writes have to wait for a measurement. None completes on an exhausted disk. */
   get isBacklogged(): boolean {
-    return this.#inFlightBytes > this.#budget.inFlightBytesMax;
+    return this.#inFlightBytes > this.#budget.inFlightBytesMax && !this.isExhausted;
   }
 
   /** Returns whether `request`, which may add `cost` bytes and the tombstones of its deletes, fits. */
   admits(request: InternalRaftRequest, cost: number): boolean {
     const budget = this.#budget;
+    if (cost > 0 && this.isExhausted) return false;
     if (cost > 0 && (cost > budget.writeBytesMax || this.#inUseBytes + cost >= budget.limitBytes)) return false;
     const tombstoneBytes = this.#tombstoneBytesOf(request);
     return tombstoneBytes === 0 || tombstoneBytes + this.#inFlightBytes <= budget.deleteBytesMax(tombstoneBytes);
@@ -72,23 +82,28 @@ export class DiskLimit {
     };
   }
 
-  /** The problem to report if a write was rejected recently. */
+  /** The problem to report if the disk is exhausted, or a write was rejected recently. */
   get problem(): Problem | undefined {
+    if (this.isExhausted) return exhaustedDisk;
     if (this.#options.clock.nowMs() - this.#rejectedMs > problemMs) return undefined;
     const facts = {
       freeBytes: this.#budget.usage.freeBytes,
       advice: 'delete keys, free up space or enlarge the volume',
     };
-    return { level: 'error', message: 'the disk is full, so this member rejects writes', facts };
+    return { level: 'error', message: problemMessage, facts };
   }
 
   /** Records that a write did not fit, and returns its error. */
   reject(cost: number): KvError {
+    const error = new KvError('noSpace');
+    if (this.isExhausted) {
+      error.message += `: the disk of the data directory is full; ${exhaustedAdvice}`;
+      return error;
+    }
     this.#rejectedMs = this.#options.clock.nowMs();
     const free = `${Math.floor(this.#budget.usage.freeBytes / 1024 ** 2)} MiB`;
     const remedy =
       cost === 0 ? 'delete fewer keys at a time and compact' : 'delete keys and compact, or free up disk space';
-    const error = new KvError('noSpace');
     error.message += `: the disk of the data directory is full, with ${free} left as a reserve; ${remedy}`;
     return error;
   }

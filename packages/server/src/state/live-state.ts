@@ -4,7 +4,7 @@
  */
 import type { ApplyLoop, AuthListener } from '@quorate/apply';
 import type { Backend } from '@quorate/backend';
-import { invariant, type Key, type MemberId } from '@quorate/base';
+import { type FullDiskRetry, invariant, type Key, type MemberId, noDiskRetry, withDiskRetry } from '@quorate/base';
 import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
 import { type Entry, KvError, LogHistory, type Message, readKeyValueLease } from '@quorate/proto';
 import { nextConfState } from '@quorate/raft';
@@ -35,6 +35,8 @@ export interface LiveStateOptions {
   readonly runtime: Runtime;
   readonly identity: PeerIdentity;
   readonly disk?: Pick<DiskLimit, 'budget'> | undefined;
+  /** Undefined if a full disk is fatal. */
+  readonly retry?: FullDiskRetry | undefined;
   /** Its sync latency throttles snapshot transfers. */
   readonly wal: Wal;
   /** The index after which a pending recovery can take effect. */
@@ -147,7 +149,7 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   }
 
   get isStalled(): boolean {
-    return this.current?.backend.isStalled ?? false;
+    return this.#options.retry?.isWaiting === true || this.current?.backend.isStalled === true;
   }
 
   get hasWatchers(): boolean {
@@ -179,7 +181,8 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   }
 
   async #open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
-    const { config, disk, runtime, identity } = this.#options;
+    const { config, disk, retry, runtime, identity } = this.#options;
+    if (retry !== undefined) backend.retryOnFullDisk(retry);
     const budget = runtime.memory?.budget;
     const { consensus, authListener, membersChanged } = this.#listeners;
     const { headers, proposals, rawNode } = consensus;
@@ -276,12 +279,12 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
   }
 
   restore(index: number): Promise<void> {
-    const { runtime } = this.#options;
+    const { retry = noDiskRetry, runtime } = this.#options;
     return this.#snapshotter.installing(async () => {
       await this.#close();
-      await removeIndexFile(runtime);
-      const knownIndex = await this.#snapshotter.swap(index);
-      await this.#open(await runtime.backends.open(storeName), knownIndex);
+      await withDiskRetry(retry, () => removeIndexFile(runtime));
+      const knownIndex = await this.#snapshotter.swap(index, retry);
+      await this.#open(await withDiskRetry(retry, () => runtime.backends.open(storeName)), knownIndex);
       const applied = this.appliedIndex;
       invariant(applied === index, 'installed snapshot has an unexpected index', { applied, index });
     });

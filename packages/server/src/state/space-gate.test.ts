@@ -260,7 +260,7 @@ test.each([
 ])('a full disk rejects %s with its text', async (_caller, call, text) => {
   hasHistory = false;
   const error = Object.assign(new KvError('noSpace'), { message: 'the disk is full' });
-  const space = gate(true, { admits: () => false, measure: async () => {}, reject: () => error });
+  const space = gate(true, { admits: () => false, isExhausted: false, measure: async () => {}, reject: () => error });
   const failure = await new Promise((fail) => {
     const write = new Write(call as WriteCall, InternalRaftRequest.create(), { fail } as Reply<unknown>, 10, () => {});
     space.wait(write, clock.nowMs());

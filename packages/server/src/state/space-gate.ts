@@ -22,7 +22,7 @@ export interface SpaceGateOptions {
   readonly clock: Clock;
   readonly quota: Quota;
   /** Undefined if the disk's free space does not limit the store. */
-  readonly disk?: Pick<DiskLimit, 'admits' | 'measure' | 'reject'> | undefined;
+  readonly disk?: Pick<DiskLimit, 'admits' | 'isExhausted' | 'measure' | 'reject'> | undefined;
   readonly isLeader: () => boolean;
   /** Returns false while a snapshot is being installed. */
   readonly isServing: () => boolean;
@@ -98,7 +98,7 @@ export class SpaceGate {
   wait(write: Write, sinceMs: number, queued: Iterable<Write> = [write]): void {
     write.isWaiting = true;
     if (this.#isStopped) write.resume(new KvError('stopped'));
-    else if (write.hasFoundNoSpace || this.#hasTimedOut(write, sinceMs)) this.#reject(write);
+    else if (write.hasFoundNoSpace || this.#isHopeless(write) || this.#hasTimedOut(write, sinceMs)) this.#reject(write);
     // If other writes were already waiting, space is already being freed.
     else if (this.#waiting.set(write, { sinceMs, queued }).size === 1) this.check();
   }
@@ -106,7 +106,9 @@ export class SpaceGate {
   /** Rechecks the alarm and the waiting requests. Called on every tick and after a compaction. */
   check(): void {
     const { isServing, freeSpace, memberId, state } = this.#options;
-    if (this.#isStopped || this.#isChangingAlarm || !isServing()) return;
+    if (this.#isStopped || !isServing()) return;
+    if (this.#waiting.size > 0) this.#take((write) => this.#isHopeless(write)).forEach(this.#reject);
+    if (this.#isChangingAlarm) return;
     this.#freeSpaceForOthers();
     const over = this.#staleAlarm();
     if (over === undefined && !state().store.isCompacting) this.#settle();
@@ -154,6 +156,11 @@ export class SpaceGate {
     this.#isStopped = true;
     this.#settle();
     for (const write of this.#take()) write.resume(new KvError('stopped'));
+  }
+
+  /** While the member cannot write, it can neither free space nor measure it. */
+  #isHopeless(write: Write): boolean {
+    return this.#options.disk?.isExhausted === true && !this.#fitsDisk(write);
   }
 
   /** Asks for admission again, because the wait may have ended since the caller asked. */
