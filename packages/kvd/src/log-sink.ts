@@ -86,8 +86,8 @@ export class FileSink implements LogSink {
 }
 
 function openOutput(output: string): number {
-  if (output === 'stdout') return 1;
-  if (output === 'stderr') return 2;
+  // The first access to a standard stream makes its pipe or socket non-blocking.
+  if (output === 'stdout' || output === 'stderr') return process[output].fd;
   mkdirSync(dirname(output), { recursive: true });
   const { O_WRONLY, O_APPEND, O_CREAT, O_NONBLOCK = 0 } = constants;
   try {
