@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { sleep } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
@@ -45,6 +45,17 @@ test('locks a directory whose path is too long for a socket address', async () =
   const second = await tryLock(place, nodeClock);
   expect(second).toBeDefined();
   await second?.release();
+});
+
+test('foreign files in the lock folder are not owners', async () => {
+  const place = join(base, 'sockets');
+  await mkdir(join(place, 'folder'), { recursive: true });
+  // A connection to these fails with other errors than a dead socket's, depending on the platform and the user.
+  for (const name of ['held~', '.DS_Store', 'long'.repeat(50)]) await writeFile(join(place, name), '', { mode: 0o400 });
+  await symlink('loop', join(place, 'loop'));
+  const mine = await claim(place, nodeClock);
+  expect([mine?.name, await claim(place, nodeClock)]).toEqual([expect.any(String), undefined]);
+  await mine?.release();
 });
 
 /** Holds a directory like an owner, but with a backlog of one connection, and stops. */

@@ -12,7 +12,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { close as closeFd, constants, open as openFd } from 'node:fs';
-import { access, mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { access, lstat, mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -155,14 +155,26 @@ async function removeUnnamed(directory: string): Promise<void> {
  * Probes a socket. A stopped or overloaded process may not accept the connection, but on Linux only
  * a dead one's socket refuses it. macOS also refuses when the backlog is full.
  */
-function isAlive(address: string): Promise<boolean> {
+async function isAlive(address: string): Promise<boolean> {
+  const code = await connectError(address);
+  if (code === undefined) return true;
+  if (code === 'ECONNREFUSED' || code === 'ENOENT') return false;
+  // Other errors, such as EAGAIN and EACCES, can hide an owner, but a foreign file causes them too.
+  return lstat(address).then(
+    (stats) => stats.isSocket(),
+    (error: unknown) => !hasCode(error, 'ENOENT'),
+  );
+}
+
+/** Connects to a socket and disconnects. Returns the error's code, or undefined on success. */
+function connectError(address: string): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = connect({ path: address });
     socket.once('connect', () => {
       socket.destroy();
-      resolve(true);
+      resolve(undefined);
     });
-    socket.once('error', ({ code }: NodeJS.ErrnoException) => resolve(code !== 'ECONNREFUSED' && code !== 'ENOENT'));
+    socket.once('error', ({ code }: NodeJS.ErrnoException) => resolve(code));
   });
 }
 

@@ -4,7 +4,7 @@
  */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -111,6 +111,17 @@ describe.each(['darwin', 'win32'] as const)('on %s', (system) => {
     expect(readdirSync(join(dataDir, 'lock.tmp'))).toEqual([system === 'win32' ? 'held~' : expect.any(String)]);
     await owner.kill();
     expect(await contend(dataDir)).toBe('opened\n');
+  });
+
+  test.for(['darwin', 'linux'])('a directory that a killed owner left here opens on %s', async (other) => {
+    const [dataDir, copy] = [join(home, `for-${other}`), join(home, `on-${other}`)];
+    await (await hold({ dataDir, shared: true })).kill();
+    // Archives omit sockets, and macOS adds files of its own.
+    cpSync(dataDir, copy, { recursive: true, filter: (path) => !statSync(path).isSocket() });
+    writeFileSync(join(copy, 'lock.tmp', '.DS_Store'), '');
+    const emulation = other === 'linux' ? {} : { ...env, QUORATE_TEST_PLATFORM: other };
+    const args = ['--input-type=module', '-e', contending, copy];
+    expect((await run(process.execPath, args, { env: { ...process.env, ...emulation } })).stdout).toBe('opened\n');
   });
 
   test('kvd serves kvctl, and Linux-only features report that', async () => {

@@ -62,6 +62,16 @@ function emulatePipes() {
   };
 }
 
+/** Linux reports ECONNREFUSED for a file that is not a socket. */
+function emulateNotSockets() {
+  const { emit } = net.Socket.prototype;
+  net.Socket.prototype.emit = function (event, ...values) {
+    const isRefused = event === 'error' && values[0].code === 'ECONNREFUSED';
+    if (isRefused && fs.statSync(values[0].address, { throwIfNoEntry: false })?.isFile()) values[0].code = 'ENOTSOCK';
+    return emit.call(this, event, ...values);
+  };
+}
+
 /** With libuv 1.49 and 1.50, a path has another device than its descriptor. */
 function emulateDevices() {
   const { statSync } = fs;
@@ -94,6 +104,7 @@ threads.Worker = class extends threads.Worker {
 if (system === 'darwin') {
   emulateExclusiveOpen(0x20, 'EAGAIN');
   emulateBacklog();
+  emulateNotSockets();
 } else {
   emulateExclusiveOpen(0x1000_0000, 'EBUSY');
   emulatePipes();
