@@ -3,12 +3,10 @@
  * executables and type declarations. Workspace packages and some third-party libraries are bundled;
  * the rest are `dependencies` in package.json. build.mjs runs it when `dist` is outdated.
  */
-import { appendFileSync, chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
-import { requireBuiltIns, writeBuiltInLoader } from './built-ins.mjs';
-import { chunkName, groupBySetups, sourceOf } from './chunks.mjs';
 import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
@@ -32,6 +30,15 @@ const libraries = {
 const libraryInputs = Object.fromEntries(
   Object.entries(libraries).map(([name, [owner, file]]) => [name, sourceOf(owner, `${file}.ts`)]),
 );
+/** Running processes of 0.15.0 and older import these after an in-place upgrade. */
+const formerInputs = {
+  'lmdb-backend': sourceOf('quorate', 'former/lmdb-backend.ts'),
+  network: sourceOf('quorate', 'former/network.ts'),
+};
+const formerNetworkNames = {
+  js: ['client2', 'cluster', 'gateway', 'http2-transport', 'rpc-client', 'serving', 'sharing'],
+  cjs: ['cluster', 'gateway', 'serving', 'sharing'],
+};
 
 /**
  * Prepended to each entry point, so that an old Node.js fails with a clear message instead of a
@@ -45,25 +52,21 @@ const nodeCheck = `{
 		throw new Error(\`quorate needs Node.js ${nodeMin} or newer, this is \${process.version}\`);
 }`;
 
-/** Plugins shared by all bundles. They edit the finished chunks, in this order. */
+const builtIns = { name: 'built-ins', generateBundle: destructureBuiltIns };
+/** Plugins of the libraries. They edit the finished chunks, in this order. */
 const plugins = [
   { name: 'old-node', generateBundle: checkNodeFirst },
-  { name: 'built-ins', generateBundle: requireBuiltIns },
+  builtIns,
   { name: 'libraries-inside', generateBundle: findInside },
-  { name: 'bundlers', generateBundle: adaptToBundlers },
+  { name: 'commonjs-libraries', generateBundle: unwrapCommonJs },
   { name: 'shared-dashboard', resolveId: resolveDashboard },
   referToTracedFiles,
 ];
 
 rmSync(output, { recursive: true, force: true });
 await writeModules();
-writeBuiltInLoader(output);
-// A running process of 0.13.0 imports this chunk under its former name.
-writeFileSync(join(output, 'client2.js'), "export * from './rpc-client.js';\n");
-// One of 0.14.0 or older expects the exports of this chunk under the name `t`.
-appendFileSync(join(output, 'serving.js'), "export * as t from './serving.js';\n");
-writeFileSync(join(output, 'empty.js'), 'export {};\n');
 await writeCommonJs();
+writeFormerNames();
 writeLauncher('kvd');
 writeLauncher('kvctl');
 await bundlePrograms({ dashboard: join(packages, 'dashboard', 'dist', dashboardModule) }, output, {});
@@ -74,44 +77,49 @@ copyDeclarations(
   join(output, 'types'),
 );
 
-/**
- * Writes the libraries and kvd as ES modules. They share the server's code; unlike in CommonJS,
- * calls across chunks cost nothing.
- */
+/** Writes the libraries, kvd and the worker threads as ES modules. See docs/internals/loading.md. */
 async function writeModules() {
-  const options = {
-    // Further entry points are the standby guard, whose path in package.json older runners rely
-    // on, and the worker threads that read large ranges and run a member.
-    input: {
-      ...libraryInputs,
-      kvd: sourceOf('kvd', 'main.ts'),
-      'standby/guard': sourceOf('standby', 'guard/main.ts'),
-      'list-thread': sourceOf('runtime', 'lists/thread.ts'),
-      'member-thread': sourceOf('quorate', 'member-thread.ts'),
-    },
+  const input = {
+    ...libraryInputs,
+    ...formerInputs,
+    kvd: sourceOf('kvd', 'main.ts'),
+    'member-thread': sourceOf('quorate', 'member-thread.ts'),
+  };
+  // A group includes what its module imports. rolldown alone would write a chunk for each combination of entry points.
+  const groups = [
+    { name: 'client', test: (id) => id === sourceOf('quorate', 'client.ts') },
+    { name: 'member', test: (id) => id === sourceOf('quorate', 'open.ts') },
+  ];
+  await bundleModules(input, plugins, { groups });
+  // These need only a small part of those chunks. Older runners rely on the guard's path in package.json.
+  await bundleModules({ 'list-thread': sourceOf('runtime', 'lists/thread.ts') }, [builtIns], false);
+  await bundleModules({ 'standby/guard': sourceOf('standby', 'guard/main.ts') }, [builtIns], false);
+}
+
+async function bundleModules(input, plugins, codeSplitting) {
+  await build({
+    input,
     platform: 'node',
     external: isThirdParty,
     resolve: { conditionNames: ['kvsource', 'node', 'import'] },
-    // A module is loaded only for its exports, so a package's index does not load the whole package.
+    // A module is included only for its exports, so a package's index does not include the whole package.
     treeshake: { moduleSideEffects: false },
     preserveEntrySignatures: 'allow-extension',
     // This would move shared modules into entry points, some of which are programs.
     experimental: { chunkOptimization: false },
-    logLevel: 'warn',
-  };
-  const group = await groupBySetups(options);
-  await build({
-    ...options,
     plugins,
     output: {
       dir: output,
       format: 'es',
       comments: false,
+      // V8 stores a source text with any other character at two bytes per character.
+      charset: 'ascii',
       entryFileNames: '[name].js',
-      chunkFileNames: (chunk) => `${chunkName(chunk)}.js`,
+      chunkFileNames: '[name]-[hash].js',
       hashCharacters: 'hex',
-      codeSplitting: { groups: [group] },
+      codeSplitting,
     },
+    logLevel: 'warn',
   });
 }
 
@@ -120,24 +128,30 @@ async function writeModules() {
  * They share chunks.
  */
 async function writeCommonJs() {
-  const shared = { ...libraryInputs, kvctl: sourceOf('kvctl', 'main.ts') };
-  // Put the code that every client needs into one chunk to shorten startup. The rest loads lazily.
+  const shared = { ...libraryInputs, ...formerInputs, kvctl: sourceOf('kvctl', 'main.ts') };
+  // Put the code that every client needs into one chunk to shorten startup.
   const groups = [
-    { name: 'common', test: /packages[\\/](?:base|client|proto|standby)[\\/]src[\\/](?!guard|http2|runner)/ },
+    { name: 'client', test: /packages[\\/](?:base|client|proto|standby)[\\/]src[\\/](?!guard|http2|runner)/ },
   ];
   await bundlePrograms(shared, output, {
     plugins,
-    // kvctl imports modules statically that the libraries load lazily.
+    // Only some commands of kvctl need the storage code, which the libraries import statically.
     checks: { ineffectiveDynamicImport: false },
     // Jest runs CommonJS without support for `import()`. As in ES modules, chunks share names under short aliases.
     output: {
-      chunkFileNames: (chunk) => `${chunkName(chunk)}.cjs`,
+      chunkFileNames: '[name]-[hash].cjs',
       hashCharacters: 'hex',
       codeSplitting: { groups },
       dynamicImportInCjs: false,
       minifyInternalExports: true,
     },
   });
+}
+
+function writeFormerNames() {
+  const texts = { js: 'export * from "./network.js";\n', cjs: 'module.exports = require("./network.cjs");\n' };
+  for (const [extension, names] of Object.entries(formerNetworkNames))
+    for (const name of names) writeFileSync(join(output, `${name}.${extension}`), texts[extension]);
 }
 
 /** Copies an executable's launcher script from its package. */
@@ -163,10 +177,24 @@ function findInside(_options, bundle) {
   );
 }
 
-/** Keeps the dynamic imports of ES modules working in an application's bundle. See docs/internals/loading.md. */
-function adaptToBundlers({ format }, bundle) {
+/**
+ * Reads the functions of built-ins from their default exports. A named import would miss an earlier
+ * wrapper, and fail to link on an old Node.js before the version check. An import of `node:process`
+ * would also make the application's standard streams non-blocking.
+ */
+function destructureBuiltIns({ format }, bundle) {
   if (format !== 'es') return;
-  bundle['quorate.js'].code += '\nimport "#bundled-cluster";';
+  const builtInImport = /^import (?:([\w$]+),? )?(?:\{ (.*) \} )?from "(node:.*)";$/gm;
+  rewriteChunks('destructure the imports of built-ins', bundle, builtInImport, ([, defaultName, names, id]) => {
+    const all = defaultName ?? id.replace(/\W/g, '_');
+    const whole = id === 'node:process' ? `const ${all} = globalThis.process;` : `import ${all} from "${id}";`;
+    return names === undefined ? whole : `${whole}\nconst { ${names.replaceAll(' as ', ': ')} } = ${all};`;
+  });
+}
+
+/** A split esbuild bundle gives a CommonJS library only a default export. */
+function unwrapCommonJs({ format }, bundle) {
+  if (format !== 'es') return;
   const commonJsImport = /\bimport\("[^"]+\.cjs"\)/g;
   rewriteChunks('unwrap CommonJS', bundle, commonJsImport, ([call]) => `${call}.then((all) => all.default ?? all)`);
 }
@@ -177,4 +205,8 @@ function checkNodeFirst({ format }, bundle) {
     const entry = bundle[`${name}.${format === 'es' ? 'js' : 'cjs'}`];
     entry.code = `${nodeCheck}\n${entry.code}`;
   }
+}
+
+function sourceOf(name, file) {
+  return join(packages, name, 'src', file);
 }

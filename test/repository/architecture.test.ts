@@ -181,10 +181,10 @@ describe('packages', () => {
     expect([...dependenciesOf('.'), ...librariesInside].sort()).toEqual([...used].sort());
   });
 
-  test('only the lmdb backend imports lmdb', () => {
-    const users = sources.filter((source) => importsOf(source).some((found) => found.from === 'lmdb'));
+  test('only the entry point for older processes imports lmdb statically', () => {
+    const users = sources.filter((source) => importsOf(source).some(({ from, isType }) => from === 'lmdb' && !isType));
     expect(users.filter((source) => !source.isTest).map((source) => source.path)).toEqual([
-      'packages/backend/src/lmdb/lmdb-backend.ts',
+      'packages/quorate/src/former/lmdb-backend.ts',
     ]);
   });
 });

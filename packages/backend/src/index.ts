@@ -23,6 +23,7 @@ export { isBulkBatchFull, isOfflineBatchFull } from './bulk-batch.ts';
 export { CommitSchedule, type CommitScheduleOptions } from './commit-schedule.ts';
 export { DefragmentError } from './defragmenter.ts';
 export { isReadableFormat, requireMinimumVersion } from './format.ts';
+export { LmdbEngine, type LmdbOptions } from './lmdb/lmdb-backend.ts';
 export { defragmentClosedStore, type LmdbFactoryOptions, lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
 export { isLmdbFile } from './lmdb/pages/meta.ts';
 export { type RowFinder, rowFinder } from './lmdb/pages/row-finder.ts';

@@ -59,6 +59,7 @@ export type {
 } from './transport/channel.ts';
 export { type Endpoint, parseEndpoint, type Security } from './transport/endpoint.ts';
 export { type ChannelConnection, type ConnectionEvents, Http2Channel } from './transport/http2-channel.ts';
+export { http2Channel } from './transport/http2-transport.ts';
 export { boundedPageHeader, pageTargetBytes } from './transport/page-size.ts';
 export { ReadAhead } from './transport/read-ahead.ts';
 export { defaultTransport, type OwnerSocket, ownerChannel } from './transport/transport.ts';

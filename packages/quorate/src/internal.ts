@@ -15,6 +15,5 @@ export type {
   Storage,
 } from './replicas/platform.ts';
 export { type OwnerChannel, type SharedDirectory, SharedReplica } from './replicas/shared-replica.ts';
-export { startReplica } from './replicas/start-replica.ts';
 export type { Batch } from './replicas/thread/frames.ts';
 export { standaloneTransport } from './standalone-transport.ts';

@@ -1,22 +1,21 @@
-/** Connects a member to its peers on Node.js. Only a member with `cluster` loads this module, and with it the fleet. */
-import { peerChannels, type Replica } from '@quorate/fleet';
+/** Connects a member to its peers on Node.js. */
+import { type OpenPeerChannel, peerChannels } from '@quorate/fleet';
 import type { ByteBudget } from '@quorate/rpc';
 import { nodeClock } from '@quorate/runtime';
 import { etcdVersion, GrpcPeerTransport, type PeerTransport } from '@quorate/server';
+import type { MemberLogs } from './logger.ts';
 import { advertisedPeerUrlsOf, listenPeerUrlsOf, type OpenOptions, peerSecretOf } from './options.ts';
 import { peerTlsOf } from './ports.ts';
-import type { MemberEnvironment, ReplicaContext } from './replicas/platform.ts';
-import { startReplica } from './replicas/start-replica.ts';
+import type { MemberEnvironment } from './replicas/platform.ts';
 
-export function startClusterReplica(options: OpenOptions, context: ReplicaContext): Promise<Replica> {
-  return startReplica(options, context, () =>
-    peerChannels({
-      tls: peerTlsOf(options.cluster ?? {}),
-      secret: peerSecretOf(options),
-      clock: nodeClock,
-      logger: context.logs.peers,
-    }),
-  );
+/** Returns the function that connects a fleet's replica to the peer ports of others. */
+export function peerChannelsOf(options: OpenOptions, logs: MemberLogs): OpenPeerChannel {
+  return peerChannels({
+    tls: peerTlsOf(options.cluster ?? {}),
+    secret: peerSecretOf(options),
+    clock: nodeClock,
+    logger: logs.peers,
+  });
 }
 
 /** Binds the member's peer URLs. */

@@ -1,4 +1,4 @@
-/** Implements the platform on Node.js: it locks directories, and loads the code that a member needs. */
+/** Implements the platform on Node.js: it locks directories, and creates the runtime of a member. */
 import { existsSync } from 'node:fs';
 import { rmdir } from 'node:fs/promises';
 import { hostname } from 'node:os';
@@ -23,13 +23,11 @@ import {
   warnOfThreadMemory,
 } from '@quorate/runtime';
 import type { MemberMemory, PeerTransport } from '@quorate/server';
-import { loadOnce } from './load-once.ts';
+import { listenForPeers, peerChannelsOf } from './node-cluster.ts';
 import { diskRuntime, memoryRuntime } from './node-member.ts';
 import { prepareWorker } from './node-thread.ts';
 import type { DurableOptions, OpenOptions } from './options.ts';
-import { hasPorts, loadServing } from './ports.ts';
-import { EmbeddedMember } from './replicas/embedded-member.ts';
-import type { ExclusiveStorage, MemberEnvironment, Platform, StartReplica, Storage } from './replicas/platform.ts';
+import type { ExclusiveStorage, MemberEnvironment, Platform, Storage } from './replicas/platform.ts';
 import type { SharedDirectory } from './replicas/shared-replica.ts';
 import { standaloneTransport } from './standalone-transport.ts';
 
@@ -39,18 +37,14 @@ const sharingAdvice =
   'others with a Client; with Next.js or hot reloading, also open it on first use instead of at import time: ' +
   'globalThis.db ??= open(options)';
 
-const loadCluster = loadOnce(() => import('./node-cluster.ts'));
-const loadSharing = loadOnce(() => import('./node-sharing.ts'));
-
 export const nodePlatform: Platform = {
   clock: nodeClock,
   random: nodeRandom,
   hostname,
-  resolvePath: resolve,
   checkLocation: warnOfBuildOutput,
   openStorage: (options) => (options.inMemory === true ? Promise.resolve(memoryStorage) : lockDirectory(options)),
   shareStorage,
-  loadReplica,
+  peerChannels: peerChannelsOf,
   checkThreadMemory: warnOfThreadMemory,
   prepareThread: () => prepareWorker(),
   memoryLimitBytes: (options) => memberLimitBytes(memoryBudgetOf(options)),
@@ -62,15 +56,6 @@ export const nodePlatform: Platform = {
 export function threadPlatform(directory: DataDirReference | undefined): Platform {
   if (directory === undefined) return nodePlatform;
   return { ...nodePlatform, openStorage: async (options) => borrowDirectory(directory, options) };
-}
-
-async function loadReplica(options: OpenOptions): Promise<StartReplica> {
-  const [cluster] = await Promise.all([
-    options.cluster === undefined ? undefined : loadCluster(),
-    options.shared === true ? loadSharing() : undefined,
-    hasPorts(options) ? loadServing() : undefined,
-  ]);
-  return cluster?.startClusterReplica ?? EmbeddedMember.start;
 }
 
 const memoryStorage: ExclusiveStorage = {
@@ -85,7 +70,7 @@ const memoryStorage: ExclusiveStorage = {
 };
 
 async function lockDirectory(options: DurableOptions): Promise<ExclusiveStorage> {
-  const path = options.dataDir;
+  const path = resolve(options.dataDir);
   const made = missingDirectories(path);
   const directory = await acquireDataDir(path, nodeClock, undefined, sharingAdvice);
   const abandon = async (): Promise<void> => {
@@ -112,7 +97,7 @@ function borrowDirectory(reference: DataDirReference, options: OpenOptions): Exc
 }
 
 async function shareStorage(...[options, logs, start]: Parameters<Platform['shareStorage']>): Promise<SharedDirectory> {
-  const dataDir = await SharedDataDir.open(options.dataDir, nodeClock);
+  const dataDir = await SharedDataDir.open(resolve(options.dataDir), nodeClock);
   const { socket } = dataDir;
   return {
     dial: async () => ((await socket.exists()) ? ownerChannel(socket) : undefined),
@@ -140,10 +125,7 @@ function storageIn(directory: DataDir, memory: MemberMemory | undefined, socket?
   return {
     paths: [directory.path],
     directory: () => referenceTo(directory),
-    ...(socket && {
-      listen: async (methods, logs) =>
-        socket.listen((await loadSharing()).serveH2, methods, logs.logger, memory?.budget),
-    }),
+    ...(socket && { listen: (methods, logs) => socket.listen(methods, logs.logger, memory?.budget) }),
     createRuntime: async (options, environment) => {
       const peers = await peersOf(options, environment, memory);
       return diskRuntime(directory, options, { ...environment, peers, memory });
@@ -157,7 +139,6 @@ async function peersOf(
   memory: MemberMemory | undefined,
 ): Promise<PeerTransport> {
   if (options.cluster === undefined) return standaloneTransport();
-  const { listenForPeers } = await loadCluster();
   return listenForPeers(options, environment, memory?.budget);
 }
 

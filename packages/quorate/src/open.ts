@@ -1,5 +1,5 @@
 /** `open`: validates the options, locks the data directory and starts the replica. */
-import { isDiskFull, StorageError, unlessAborted, withSignal } from '@quorate/base';
+import { isDiskFull, StorageError, withSignal } from '@quorate/base';
 import { TlsError } from '@quorate/rpc/tls';
 import { StartError } from '@quorate/server';
 import { withOwnMember } from './cluster-options.ts';
@@ -7,7 +7,7 @@ import { logsOf } from './logger.ts';
 import { nodePlatform } from './node-platform.ts';
 import { memberConfigOf, type OpenOptions, parseOpenOptions } from './options.ts';
 import { Quorate } from './quorate.ts';
-import { replicaStarter, type Starter } from './replicas/locked-replica.ts';
+import { replicaStarter } from './replicas/locked-replica.ts';
 import type { Platform, ReplicaContext } from './replicas/platform.ts';
 import { startShared } from './replicas/shared.ts';
 
@@ -67,21 +67,12 @@ export async function openOn(
   const limits = { clock: platform.clock, signals, timeoutMs, timeoutError };
   try {
     signal?.throwIfAborted();
-    const resolved = withOwnMember(withAbsolutePath(options, platform), platform.hostname());
-    // Loading modules does not count toward the timeout.
-    const loading = replicaStarter(resolved, platform);
-    const start = await (signal === undefined ? loading : unlessAborted(loading, signal));
-    return await withSignal(limits, (stop) => openUntil(resolved, start, { platform, stop, onWait }));
+    const resolved = withOwnMember(options, platform.hostname());
+    return await withSignal(limits, (stop) => openUntil(resolved, { platform, stop, onWait }));
   } catch (error) {
     // An unusable certificate file is an invalid option.
     throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : withNeededSpace(error, options);
   }
-}
-
-/** The working directory can change while the member's code loads. */
-function withAbsolutePath(options: OpenOptions, { resolvePath }: Platform): OpenOptions {
-  if (options.inMemory === true || resolvePath === undefined) return options;
-  return { ...options, dataDir: resolvePath(options.dataDir) };
 }
 
 /** Adds the free space that a startup needs to the error of a full disk. Returns other errors unchanged. */
@@ -107,10 +98,10 @@ function timeoutMessageOf({ cluster, shared, timeoutMs }: OpenOptions): string {
 
 async function openUntil(
   options: OpenOptions,
-  start: Starter,
   startup: Pick<ReplicaContext, 'platform' | 'stop' | 'onWait'>,
 ): Promise<Quorate> {
   const { platform } = startup;
+  const start = replicaStarter(options, platform);
   const logs = logsOf(options.logger);
   if (options.inMemory !== true) platform.checkLocation?.(options.dataDir, logs.notices);
   if (options.thread === true) platform.checkThreadMemory?.(logs.notices);

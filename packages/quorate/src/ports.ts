@@ -1,15 +1,11 @@
-/**
- * The listener options of an embedded member, named after kvd's flags, and the server for them. A
- * member without listeners does not load the server code.
- */
+/** The listener options of an embedded member, named after kvd's flags, and the server for them. */
 import type { Meter, Problems } from '@quorate/base';
 import type { OptionTable } from '@quorate/client/internal';
 import { serveDefaults } from '@quorate/rpc';
 import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { PromMeter } from '@quorate/runtime';
-import type { HostUrl, MemberServer } from '@quorate/runtime/serving';
+import { type HostUrl, MemberServer } from '@quorate/runtime/serving';
 import type { MemberConfig, ReplicaHealth, Runtime } from '@quorate/server';
-import { loadOnce } from './load-once.ts';
 
 /** Options for serving other processes. */
 export interface PortOptions {
@@ -148,11 +144,6 @@ function urlsOf({ listenClientUrls = [], listenMetricsUrls = [] }: PortOptions):
   return [...listenClientUrls, ...listenMetricsUrls];
 }
 
-/** @internal Loads the server of the client and metrics listeners. */
-export const loadServing: () => Promise<{ readonly MemberServer: typeof MemberServer }> = loadOnce(
-  () => import('@quorate/runtime/serving'),
-);
-
 /** The server's dependencies. */
 interface ServerDependencies {
   readonly runtime: Runtime & { readonly problems: Problems };
@@ -165,14 +156,13 @@ interface ServerDependencies {
 /**
  * @internal Creates the server, or returns undefined if there are no client or metrics listeners.
  */
-export async function makeServer(
+export function makeServer(
   options: PortOptions & { readonly cluster?: PeerTlsOptions },
   member: MemberConfig,
   { runtime, directories, meter: all, replica }: ServerDependencies,
-): Promise<MemberServer | undefined> {
+): MemberServer | undefined {
   if (!hasPorts(options)) return undefined;
   const { clock, logger, meter, problems } = runtime;
-  const { MemberServer } = await loadServing();
   const listenClientUrls = (options.listenClientUrls ?? []).map(hostUrlOf);
   const listenMetricsUrls = (options.listenMetricsUrls ?? []).map(hostUrlOf);
   const { cors: origins = [], hostWhitelist: hosts = [], enableGrpcGateway = false, dashboard = false } = options;

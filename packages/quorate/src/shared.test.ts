@@ -6,7 +6,7 @@ import { Server } from '@grpc/grpc-js';
 import { Deferred, StorageError, silentLogger, sleep } from '@quorate/base';
 import { Client, ClosedError, KvError } from '@quorate/client';
 import { Startup } from '@quorate/formation';
-import { Share, serveH2 } from '@quorate/rpc';
+import { Share } from '@quorate/rpc';
 import { nodeClock, SharedDataDir } from '@quorate/runtime';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { addServices } from './grpc.ts';
@@ -236,7 +236,7 @@ describe('a handle that cannot share the directory', () => {
     const lock = await dataDir.tryLock();
     await expect(share(path, { timeoutMs: 50 })).rejects.toThrow('no owner of the shared directory');
 
-    const socket = await dataDir.socket.listen(serveH2, [], silentLogger);
+    const socket = await dataDir.socket.listen([], silentLogger);
     await expect(share(path)).rejects.toThrow('incompatible version');
     await socket.close(0);
     await lock!.release();

@@ -11,7 +11,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { type Logger, StorageError } from '@quorate/base';
 import { backgroundClock, inheritOwner, nodeClock, PinnedDirectory } from '@quorate/base/node';
-import { type ByteBudget, type Connector, type ServiceMethod, serveDefaults, type serveH2 } from '@quorate/rpc';
+import { type ByteBudget, type Connector, type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
 import { sharedMarkerName, socketDirectoryName, socketName } from './data-dir.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
 import { retryWhileInUse } from './files-in-use.ts';
@@ -108,19 +108,11 @@ export class SocketPath {
     }
   }
 
-  /**
-   * Serves `methods` with `serve`, which is an argument so that a thread that only dials does not load it.
-   * The caller must hold the directory's lock until the socket is closed.
-   */
-  async listen(
-    serve: typeof serveH2,
-    methods: readonly ServiceMethod[],
-    logger: Logger,
-    budget?: ByteBudget,
-  ): Promise<DirectorySocket> {
+  /** Serves `methods`. The caller must hold the directory's lock until the socket is closed. */
+  async listen(methods: readonly ServiceMethod[], logger: Logger, budget?: ByteBudget): Promise<DirectorySocket> {
     // The kernel reports a process that has exited, and a frozen one must keep its connection.
     const keepalive = { ...serveDefaults.keepalive, intervalMs: 0 };
-    const transport = serve(methods, {
+    const transport = serveH2(methods, {
       ...serveDefaults,
       clock: nodeClock,
       logger,

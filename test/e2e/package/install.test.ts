@@ -494,10 +494,7 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     runInNewContext(readFileSync(resolve('#traced-files'), 'utf8'), { require });
     const library = expect.stringMatching(`lmdb-${process.platform}-${process.arch}.node\\.napi\\.`);
     expect(found).toEqual(
-      expect.arrayContaining([
-        ...['#member-thread', '#list-thread', '#bundled-cluster', 'bcryptjs'].map((id) => resolve(id)),
-        library,
-      ]),
+      expect.arrayContaining([...['#member-thread', '#list-thread', 'bcryptjs'].map((id) => resolve(id)), library]),
     );
   });
 

@@ -1,11 +1,10 @@
-/** Tests what each setup loads, in each of its threads. See docs/internals/loading.md. */
+/** Tests what the built package loads, and when. See docs/internals/loading.md. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { build } from 'rolldown';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
@@ -16,18 +15,10 @@ const parts = {
   client: /^packages\/client\/src\/kv\/kv\.ts$/,
   server: /^packages\/(?:server\/src\/member\.ts|raft\/|mvcc\/|apply\/)/,
   lmdb: /\/node_modules\/lmdb\//,
-  'h2 client': /^packages\/rpc\/src\/h2\/client\//,
-  'h2 server': /^packages\/rpc\/src\/h2\/grpc-server\.ts$/,
-  peers: /^packages\/server\/src\/peers\/grpc-peer-transport\.ts$/,
-  fleet: /^packages\/fleet\/src\/fleet-replica\.ts$/,
-  ports: /^packages\/runtime\/src\/serving\/member-server\.ts$/,
-  tls: /^node:tls$/,
-  http: /^node:http$/,
+  ws: /\/libraries\/ws\.cjs$/,
   undici: /^node:internal\/deps\/undici\//,
 };
 type Part = keyof typeof parts;
-/** The built-ins that `quorate` loads in order to copy their functions. */
-const copied: Part[] = ['tls', 'http'];
 
 const useStore = (options: string, more = ''): string => `import { open } from 'quorate';
   const db = await open(${options});
@@ -38,29 +29,68 @@ const useStore = (options: string, more = ''): string => `import { open } from '
 
 test('`quorate/client` loads only the client, and `quorate` adds the server', async () => {
   expect(await loadedBy("import 'quorate/client';")).toEqual([['client']]);
-  expect(await loadedBy("import 'quorate';")).toEqual([['client', 'server', ...copied]]);
+  expect(await loadedBy("import 'quorate';")).toEqual([['client', 'server']]);
 });
 
-test('a standalone member loads no transport', async () => {
-  expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb', ...copied]]);
-  expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server', ...copied]]);
+test('only a member with a data directory loads lmdb, and only in its own thread', async () => {
+  expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server']]);
+  expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb']]);
+  expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([
+    ['client', 'server'],
+    ['client', 'server', 'lmdb'],
+  ]);
 });
 
-test('code that loads on first use does not keep the stub of a built-in', async () => {
-  const [port] = await freePorts(1);
-  const program = `import { mock } from 'node:test';
-    import net from 'node:net';
-    import { Client, open } from 'quorate';
-    const endpoints = ['http://127.0.0.1:${port}'];
-    const member = await open({ inMemory: true, listenClientUrls: endpoints });
-    const count = (timeoutMs, client = new Client({ endpoints })) =>
-      client.text.count('', { timeoutMs }).finally(() => client.close());
-    mock.method(net, 'connect', () => { throw new Error('stubbed'); });
-    await count(1_000).catch(() => {});
-    mock.restoreAll();
-    console.log(await count(10_000));
-    await member.close();`;
-  expect(await outputOf('--input-type=module', '-e', program)).toBe('0\n');
+test('a member with a gateway loads neither undici nor, without a WebSocket, ws', async () => {
+  const options = "{ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'], enableGrpcGateway: true }";
+  expect(await loadedBy(useStore(options))).toEqual([['client', 'server']]);
+});
+
+test('no chunk of the libraries or kvd imports another dynamically', () => {
+  const dist = join(root, 'dist');
+  const dynamicImport = /(?<=\bimport\("|\.then\(\(\) => .*\brequire\(")\.[^"]+/g;
+  const imported = readdirSync(dist, { recursive: true, encoding: 'utf8' })
+    .filter((file) => /\.c?js$/.test(file) && !/^(?:bin|libraries|kvctl|dashboard|\.)/.test(file))
+    .flatMap((file) => readFileSync(join(dist, file), 'utf8').match(dynamicImport) ?? [])
+    .filter((file) => !file.includes('/libraries/'));
+  expect(imported).toEqual(['./dashboard.cjs', './dashboard.cjs']);
+});
+
+test.for(['quorate.js', 'quorate.cjs'])('a process that has imported %s needs none of its files', async (entry) => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const filter = (path: string): boolean => !/[\\/](?:types|libraries)$/.test(path);
+  for (const name of ['package.json', 'dist'])
+    cpSync(join(root, name), join(directory, name), { recursive: true, filter });
+  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'), 'junction');
+  const [clientUrl, peerUrl] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`);
+  const ports = { listenClientUrls: [clientUrl], enableGrpcGateway: true, cluster: { members: { default: peerUrl } } };
+  const program = `const { Client, open } = require('./dist/${entry}');
+    fs.rmSync('dist', { recursive: true });
+    const options = ${JSON.stringify({ dataDir: 'data', shared: true, ...ports })};
+    (async () => {
+      const [owner, other] = [await open(options), await open(options)];
+      await other.text.put('key', 'value');
+      await owner.close();
+      const client = new Client({ endpoints: options.listenClientUrls });
+      console.log(await other.text.get('key'), await client.text.get('key'));
+      console.log((await fetch('${clientUrl}/v3/kv/range', { method: 'POST', body: '{"key":"a2V5"}' })).status);
+      client.close();
+      await other.close();
+    })();`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['-e', program], { cwd: directory });
+  expect(stdout).toBe('value value\n200\n');
+});
+
+test('importing quorate leaves standard input blocking', async () => {
+  const program = `import 'quorate';
+    import { readFileSync } from 'node:fs';
+    console.log();
+    console.log(readFileSync(0, 'utf8'));`;
+  const running = promisify(execFile)(process.execPath, ['--input-type=module', '-e', program], { cwd: root });
+  // A non-blocking read would fail with EAGAIN in the meantime.
+  running.child.stdout!.once('data', () => setTimeout(() => running.child.stdin!.end('input'), 100));
+  expect((await running).stdout).toBe('\ninput\n');
 });
 
 const socketModules = ['net', 'tls'];
@@ -77,13 +107,6 @@ test.for(socketModules)('a client does not keep a stub of %s.connect', async (mo
 test.for(socketModules)('a client calls a wrapper of %s.connect that precedes the import', async (module) => {
   const program = `const wrapper = mock.method(builtIn, 'connect');
     const { Client } = await import('quorate');
-    console.log(await connectWith(Client, 10_000), wrapper.mock.callCount() > 0);`;
-  expect(await outputOfConnecting(module, program)).toBe('true true\n');
-});
-
-test.for(socketModules)('`quorate/client` calls a wrapper of %s.connect that follows the import', async (module) => {
-  const program = `const { Client } = await import('quorate/client');
-    const wrapper = mock.method(builtIn, 'connect');
     console.log(await connectWith(Client, 10_000), wrapper.mock.callCount() > 0);`;
   expect(await outputOfConnecting(module, program)).toBe('true true\n');
 });
@@ -127,16 +150,6 @@ test('grpc-js verifies the host name despite a stub of tls.checkServerIdentity t
   expect((await promisify(execFile)(process.execPath, args, { cwd: root, env })).stdout).toBe('rejected\n0\n');
 });
 
-test('`quorate` does not keep a stub that follows the import of `quorate/testing`', async () => {
-  const program = `await import('quorate/testing');
-    const { exportsOf } = await import('./dist/${loaderFile()}');
-    mock.method(builtIn, 'connect');
-    await import('quorate');
-    mock.restoreAll();
-    console.log(exportsOf('node:net').connect === builtIn.connect);`;
-  expect(await outputOfConnecting('net', program)).toBe('true\n');
-});
-
 test('a client uses a module mock of net that precedes the import', async () => {
   const program = `const connect = mock.fn(builtIn.connect);
     mock.module('node:net', { namedExports: { ...builtIn, connect } });
@@ -156,17 +169,6 @@ test('a client port ignores a stub of http.createServer that follows the import'
   expect(await outputOf('--input-type=module', '-e', program)).toBe('200\n');
 });
 
-test('`quorate` copies every built-in whose functions a chunk keeps', async () => {
-  const ids = readdirSync(join(root, 'dist'))
-    .filter((file) => file.endsWith('.js') && !['kvd.js', 'testing.js'].includes(file))
-    .flatMap((file) => readFileSync(join(root, 'dist', file), 'utf8').match(/(?<=exportsOf\(")[^"]+/g) ?? []);
-  const program = `import 'quorate';
-    import { exportsOf, load } from './dist/${loaderFile()}';
-    console.log(process.argv.slice(1).filter((id) => exportsOf(id) === load(id)));`;
-  expect(ids).toContain('node:tls');
-  expect(await outputOf('--input-type=module', '-e', program, ...new Set(ids))).toBe('[]\n');
-});
-
 test('a standalone member uses a function of fs that was replaced before the import', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
@@ -180,35 +182,7 @@ test('a standalone member uses a function of fs that was replaced before the imp
   expect(await outputOf('--input-type=module', '-e', program, directory)).toBe('true\n');
 });
 
-test('with `thread`, only the worker loads lmdb', async () => {
-  expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([
-    ['client', 'server', ...copied],
-    ['client', 'server', 'lmdb'],
-  ]);
-});
-
-test('`shared` adds HTTP/2, and its client only if another handle is the owner', async () => {
-  const options = '{ dataDir, shared: true, thread: true }';
-  const worker = ['client', 'server', 'lmdb', 'h2 server'];
-  expect(await loadedBy(useStore(options))).toEqual([['client', 'server', ...copied], worker]);
-  expect(await loadedBy(useStore(options, `await (await open(${options})).close();`))).toEqual([
-    ['client', 'server', 'h2 client', ...copied],
-    worker,
-  ]);
-});
-
-test('client ports and a cluster each load their own part of the network stack', async () => {
-  const [port] = await freePorts(1);
-  expect(await loadedBy(useStore("{ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] }"))).toEqual([
-    ['client', 'server', 'h2 server', 'ports', ...copied],
-  ]);
-  const cluster = `{ members: { default: 'http://127.0.0.1:${port}' } }`;
-  expect(await loadedBy(useStore(`{ inMemory: true, cluster: ${cluster} }`))).toEqual([
-    ['client', 'server', 'h2 client', 'h2 server', 'peers', 'fleet', ...copied],
-  ]);
-});
-
-test.for(['', ', shared: true'])('open({ dataDir%s }) resolves its path before it loads anything', async (options) => {
+test.for(['', ', shared: true'])('open({ dataDir%s }) resolves its path immediately', async (options) => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const program = `import { mkdirSync } from 'node:fs';
@@ -232,10 +206,14 @@ test('no chunk imports a name from a built-in, which fails to link on a runtime 
 
 test('a store opens on a runtime without process.resourceUsage', async () => {
   const program = `delete process.resourceUsage; ${useStore('{ dataDir }').replace("import { open } from 'quorate'", "const { open } = await import('quorate')")}`;
-  expect(await loadedBy(program)).toEqual([['client', 'server', 'lmdb', ...copied]]);
+  expect(await loadedBy(program)).toEqual([['client', 'server', 'lmdb']]);
 });
 
-const withoutImports = ['{ inMemory: true }', '{ dataDir: process.argv[1], shared: true, thread: true }'];
+const withoutImports = [
+  '{ inMemory: true }',
+  "{ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'], cluster: { members: { default: process.argv[2] } } }",
+  '{ dataDir: process.argv[1], shared: true, thread: true }',
+];
 
 test.for(withoutImports)('open(%s) works while fs is mocked', async (options) => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
@@ -244,10 +222,11 @@ test.for(withoutImports)('open(%s) works while fs is mocked', async (options) =>
     fs.readFileSync = () => '{}';
     fs.promises.readFile = async () => '{}';
     ${useStore(options, "console.log(await db.text.get('a'));")}`;
-  expect(await outputOf('--input-type=module', '-e', program, directory)).toBe('b\n');
+  const peerUrl = `http://127.0.0.1:${await freePorts(1)}`;
+  expect(await outputOf('--input-type=module', '-e', program, directory, peerUrl)).toBe('b\n');
 });
 
-test('a cluster that loads after jest.resetModules() works with the classes that were imported before', async () => {
+test('a cluster that opens after jest.resetModules() works with the classes that were imported before', async () => {
   const options = { ...(await clusterOptions()), listenClientUrls: ['http://127.0.0.1:0'] };
   const program = `const quorate = require('./dist/quorate.cjs');
     for (const file of Object.keys(require.cache)) delete require.cache[file];
@@ -262,17 +241,6 @@ test('a cluster that loads after jest.resetModules() works with the classes that
   expect(await outputOf('-e', program)).toBe('KvError\nStartError\n200\n');
 });
 
-test('a bundler sees the cluster as a static import, which Rollup runs before a top-level await', async () => {
-  const { output } = await build({
-    input: join(root, 'dist', 'quorate.js'),
-    platform: 'node',
-    resolve: { conditionNames: ['module', 'import', 'node'] },
-    external: (id) => /(?<!\/quorate|\/cluster)\.c?js$/.test(id),
-    write: false,
-  });
-  expect(output[0].moduleIds).toContain(join(root, 'dist', 'cluster.js'));
-});
-
 test('chunks read a CommonJS library from its default export, the only one in a split esbuild bundle', () => {
   const imports = readdirSync(join(root, 'dist'))
     .filter((file) => file.endsWith('.js'))
@@ -283,10 +251,6 @@ test('chunks read a CommonJS library from its default export, the only one in a 
 async function clusterOptions(): Promise<object> {
   const [port] = await freePorts(1);
   return { inMemory: true, cluster: { members: { default: `http://127.0.0.1:${port}` } } };
-}
-
-function loaderFile(): string {
-  return readdirSync(join(root, 'dist')).find((file) => file.startsWith('built-ins-'))!;
 }
 
 async function outputOf(...args: string[]): Promise<string> {

@@ -314,11 +314,11 @@ function methodsOf<Subject>(
 
 /** Stops `open` at its first use of the host, with an error that shows the options passed on. */
 function opening(optionsWith: (options: never) => OpenOptions, required: object = {}): PublicFunction {
-  const loadReplica = (options: OpenOptions): Promise<never> => Promise.reject(inspect(options, { depth: 4 }));
+  const openStorage = (options: OpenOptions): Promise<never> => Promise.reject(inspect(options, { depth: 4 }));
   return {
     required,
     prepare: ({ db: { clock } }) => {
-      const platform = { clock, hostname: () => 'host', loadReplica } satisfies Partial<Platform>;
+      const platform = { clock, hostname: () => 'host', openStorage } satisfies Partial<Platform>;
       return (options) => openOn(platform as unknown as Platform, optionsWith(options));
     },
   };

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Key, noCrashPoints, SeededRandom, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
+import * as lmdb from 'lmdb';
 import { expect, onTestFinished, test } from 'vitest';
 import type { BackendView } from '../backend.ts';
 import { buckets } from '../buckets.ts';
@@ -37,7 +38,7 @@ test.each([1, 6, 8])('the free list stays valid when a commit frees pages that i
   await (await quietFactory(directory).open('db')).close();
   const path = join(directory, 'db');
   const pool = new PoolMonitor(new ManualClock(), silentLogger);
-  const open = (): LmdbEngine => new LmdbEngine({ path, pool, crash: noCrashPoints, mapSizeBytes: 2 ** 30 });
+  const open = (): LmdbEngine => new LmdbEngine(lmdb, { path, pool, crash: noCrashPoints, mapSizeBytes: 2 ** 30 });
   let engine = open();
   const random = new SeededRandom(seed);
   let view: BackendView | undefined;

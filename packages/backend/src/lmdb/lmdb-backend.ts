@@ -1,5 +1,5 @@
 /**
- * The lmdb storage engine. This is the only file that imports lmdb.
+ * The lmdb storage engine.
  *
  * - Commits are plain and synchronous (`overlappingSync` off): data pages are synced before the
  *   meta page is written, so a crash leaves the last commit or the one before it. Overlapping mode
@@ -19,7 +19,7 @@ import { close } from 'node:fs';
 import { promisify } from 'node:util';
 import { type Clock, type CrashPoints, isDiskFull, type Key } from '@quorate/base';
 import { withNodeImmediates } from '@quorate/base/node';
-import { nativeAddon, open, type RootDatabase } from 'lmdb';
+import type { RootDatabase } from 'lmdb';
 import type { BackendView, Commit, PinnedRows, Row, RowRange, RowSize, RowVisit } from '../backend.ts';
 import { type Bucket, buckets } from '../buckets.ts';
 import { keyLengthMax } from '../buffered-backend.ts';
@@ -30,6 +30,7 @@ import { type RowCursor, takeRows, visitRows } from '../row-cursor.ts';
 import type { ChangeSet } from '../write-buffer.ts';
 import { FileTail } from './file-tail.ts';
 import { type FailedCommit, openError, readError, silenceFailures, writeError } from './lmdb-error.ts';
+import type { Lmdb } from './load-lmdb.ts';
 import { readersMax } from './lock-file.ts';
 import { keepFreedMemory } from './malloc-threshold.ts';
 import { openForReads } from './open-for-reads.ts';
@@ -133,12 +134,12 @@ export class LmdbEngine implements Engine {
   #pageFlushes = 0;
 
   /** Opens or creates the store. Throws StorageError. */
-  constructor(options: LmdbOptions) {
+  constructor(lmdb: Lmdb, options: LmdbOptions) {
     this.#path = options.displayPath ?? options.path;
     this.#crash = options.crash;
     this.#pool = options.pool;
     this.#read = options.read;
-    this.#database = openDatabase(options, this.#codec, this.#values);
+    this.#database = openDatabase(lmdb, options, this.#codec, this.#values);
     this.#rows = new RowWriter(this.#database, this.#database.getStats().pageSize);
     // Open the descriptor now, because defragmentation renames the file later.
     this.#file = { descriptor: openFile(options, openForReads), id: ++filesOpened };
@@ -302,7 +303,7 @@ export class LmdbEngine implements Engine {
   }
 }
 
-function openDatabase(options: LmdbOptions, codec: KeyCodec, values: ValueReader): Database {
+function openDatabase({ open }: Lmdb, options: LmdbOptions, codec: KeyCodec, values: ValueReader): Database {
   const settings = {
     path: options.path,
     noSubdir: true,
@@ -353,11 +354,6 @@ function openFile<T>({ path, mapSizeBytes }: LmdbOptions, openAt: (path: string)
     throw openError(error, path, mapSizeBytes);
   }
 }
-
-/**
- * Creates a native lmdb environment without the JavaScript wrapper, which starts reading on open.
- */
-export const bareStore = (): InstanceType<typeof nativeAddon.Env> => new nativeAddon.Env();
 
 function pagesOf(tree: TreeStats): number {
   return tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages;

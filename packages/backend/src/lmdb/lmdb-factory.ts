@@ -29,7 +29,7 @@ import { BufferedBackend } from '../buffered-backend.ts';
 import { Defragmenter } from '../defragmenter.ts';
 import { format, formatBucket, formatKey, isReadableFormat } from '../format.ts';
 import { ChangeSet } from '../write-buffer.ts';
-import type { LmdbEngine } from './lmdb-backend.ts';
+import { LmdbEngine } from './lmdb-backend.ts';
 import { LmdbCopies, type LmdbCopiesOptions } from './lmdb-copies.ts';
 import { loadLmdb } from './load-lmdb.ts';
 import { prepareLockFile } from './lock-file.ts';
@@ -326,7 +326,7 @@ class LmdbBackendFactory implements BackendFactory {
     const { quotaBytes = 0, mapSizeBytes = mapSizeFor(quotaBytes, storeBytes), read } = this.#options;
     await prepareLockFile(path);
     const displayPath = this.#displayPath(path);
-    const engine = new lmdb.LmdbEngine({ path, displayPath, crash, mapSizeBytes, pool: this.#pool, read });
+    const engine = new LmdbEngine(lmdb, { path, displayPath, crash, mapSizeBytes, pool: this.#pool, read });
     inheritOwner(path);
     return engine;
   }

@@ -5,6 +5,8 @@
 import { StorageError } from '@quorate/base';
 import { messageOf } from './lmdb-error.ts';
 
+export type Lmdb = typeof import('lmdb');
+
 /** Matches the errors of a bundled lmdb, which looks for files relative to its own location. */
 const bundled = /Dynamic require of |The "path" argument |No native build was found/;
 /** Matches the error of an intact lmdb whose package for this platform is missing. */
@@ -15,10 +17,10 @@ const oldSystemAdvice =
   'the lmdb library needs glibc 2.34 or newer and the libstdc++ of GCC 11 or newer, as in Debian 12, Ubuntu 22.04 and ' +
   "RHEL 9; upgrade the system, or install a C++ compiler and allow lmdb's install script, which compiles it";
 
-/** Loads the lmdb engine. Rejects with a StorageError that explains what the system is missing. */
-export async function loadLmdb(): Promise<typeof import('./lmdb-backend.ts')> {
+/** Rejects with a StorageError that explains what the system is missing. */
+export async function loadLmdb(): Promise<Lmdb> {
   try {
-    return await import('./lmdb-backend.ts');
+    return await import('lmdb');
   } catch (error) {
     throw loadError(error);
   }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { Deferred, noCrashPoints, silentLogger } from '@quorate/base';
 import { readAsync } from '@quorate/base/node';
 import { fillThreadPool, ManualClock, needs, realClock, settled } from '@quorate/base/testing';
+import * as lmdb from 'lmdb';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { buckets } from '../buckets.ts';
 import { CommitSchedule } from '../commit-schedule.ts';
@@ -181,7 +182,12 @@ describe('a store whose pool is full', needs('mkfifo'), () => {
     const pool = new PoolMonitor(clock, logger);
     const watch = vi.spyOn(pool, 'watch');
     const isRunning = (): boolean => watch.mock.lastCall![1]!();
-    const engine = new LmdbEngine({ path: join(directory, 'db'), pool, crash: noCrashPoints, mapSizeBytes: 2 ** 30 });
+    const engine = new LmdbEngine(lmdb, {
+      path: join(directory, 'db'),
+      pool,
+      crash: noCrashPoints,
+      mapSizeBytes: 2 ** 30,
+    });
     onTestFinished(() => engine.close());
     const changes = new ChangeSet();
     for (let i = 0; i < 100; i++) changes.set(buckets.key, `key${i}`, largeValue);

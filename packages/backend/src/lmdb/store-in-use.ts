@@ -32,8 +32,9 @@ export async function isStoreInUse(path: string): Promise<boolean | undefined> {
   const lockPath = path + lockSuffix;
   if (!(await fileExists(lockPath))) return undefined;
   const before = await attempt('read', lockPath, () => stat(lockPath));
-  const { bareStore } = await loadLmdb();
-  const store = bareStore();
+  const { nativeAddon } = await loadLmdb();
+  // The JavaScript wrapper would start reading on open.
+  const store = new nativeAddon.Env();
   const maxReaders = Math.ceil(before.size / slotBytes) + slotBytes;
   // lmdb rounds the map up to the file's size. By default, it takes the largest map that the file has had.
   store.open({ path, maxReaders, mapSize: 1, keyBytes: Buffer.alloc(8) }, noSubdirFlag, 0);

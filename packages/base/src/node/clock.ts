@@ -14,7 +14,7 @@ const node = { hrtime, setTimeout, clearTimeout, setImmediate, wallMs: wallSourc
 
 /**
  * The real functions for immediates. They are captured here because this module loads with the
- * library, whereas one in a lazily loaded chunk may load after fake timers were installed.
+ * library, whereas lmdb may load after fake timers were installed.
  */
 export const nodeImmediates: Pick<typeof globalThis, 'setImmediate' | 'clearImmediate'> = {
   setImmediate,

@@ -5,9 +5,11 @@
  * grpc-js takes 40 ms to load, so it is imported on the first connection.
  */
 import { isIP } from 'node:net';
+import { checkServerIdentity, createSecureContext } from 'node:tls';
 import type * as GrpcJs from '@grpc/grpc-js';
 import type { ChannelOptions, Client, CallOptions as GrpcCallOptions, Metadata, ServiceError } from '@grpc/grpc-js';
 import { Status, type StatusCode } from '@quorate/proto';
+import { clientTrust, perTrustPeriod } from '@quorate/rpc/client';
 import { deadlineError, dialTimeout, endedByMember, RpcError } from '../common/errors.ts';
 import { systemEnvironment } from '../common/system.ts';
 import type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
@@ -31,7 +33,7 @@ export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
  */
 export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings, isTrial = false): Promise<Channel> {
   const grpc = await import('@grpc/grpc-js');
-  return new GrpcChannel(grpc, endpoint, settings, await credentialsFor(grpc, endpoint, settings), isTrial);
+  return new GrpcChannel(grpc, endpoint, settings, credentialsFor(grpc, endpoint, settings), isTrial);
 }
 
 class GrpcChannel implements Channel {
@@ -294,19 +296,15 @@ function bytesOf(pem: string | Buffer | undefined): Buffer | null {
 }
 
 /** Returns a getter for the credentials, which change with the validity of the trust anchors. */
-async function credentialsFor(
+function credentialsFor(
   { credentials }: typeof GrpcJs,
   endpoint: Endpoint,
   settings: TransportSettings,
-): Promise<() => GrpcJs.ChannelCredentials> {
+): () => GrpcJs.ChannelCredentials {
   if (!isSecure(endpoint, settings)) {
     const insecure = credentials.createInsecure();
     return () => insecure;
   }
-  const [{ checkServerIdentity, createSecureContext }, { clientTrust, perTrustPeriod }] = await Promise.all([
-    import('node:tls'),
-    import('@quorate/rpc/client'),
-  ]);
   const { ca, cert, key, skipVerify } = settings.tls ?? {};
   const isVerified = skipVerify !== true;
   const verification: GrpcJs.VerifyOptions = {

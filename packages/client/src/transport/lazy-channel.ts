@@ -1,7 +1,4 @@
-/**
- * A channel that loads its transport on first use, so that a process that never connects does not
- * pay for it.
- */
+/** A channel that creates its transport on first use, which for grpc-js means loading that library. */
 import type { Attempt, BidiStream, Channel } from './channel.ts';
 
 export class LazyChannel implements Channel {

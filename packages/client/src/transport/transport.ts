@@ -1,6 +1,6 @@
 /**
  * Selects a client's transport: the built-in HTTP/2 implementation, or grpc-js for features that it
- * lacks, such as proxies. Each is loaded by the first connection that needs it.
+ * lacks, such as proxies.
  */
 
 import type { Connector } from '@quorate/rpc/client';
@@ -8,6 +8,7 @@ import { systemEnvironment } from '../common/system.ts';
 import type { Channel, OpenChannel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
 import { grpcChannel } from './grpc-channel.ts';
+import { http2Channel } from './http2-transport.ts';
 import { LazyChannel } from './lazy-channel.ts';
 import { proxyOf } from './proxy.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
@@ -25,7 +26,6 @@ export function defaultTransport(options: GrpcOptions, owner?: OwnerSocket): Ope
   return (endpoint, isTrial) =>
     new LazyChannel(async () => {
       if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings, isTrial);
-      const { http2Channel } = await import('./http2-transport.ts');
       return http2Channel(endpoint, settings, endpoint.host === owner?.address ? owner.connector : undefined, isTrial);
     });
 }
@@ -34,8 +34,7 @@ export function defaultTransport(options: GrpcOptions, owner?: OwnerSocket): Ope
  * Returns a channel to the socket of a shared data directory. It sends no pings, because the
  * kernel reports a process that has exited, and a frozen one is worth waiting for.
  */
-export async function ownerChannel({ address, connector }: OwnerSocket): Promise<Channel & { abort(): void }> {
-  const { http2Channel } = await import('./http2-transport.ts');
+export function ownerChannel({ address, connector }: OwnerSocket): Channel & { abort(): void } {
   const endpoint: Endpoint = { text: 'embedded', host: address, port: 0, security: 'plain' };
   return http2Channel(endpoint, { ...settingsOf({}), keepaliveTimeMs: 0 }, connector);
 }

@@ -72,7 +72,7 @@ export class EmbeddedHost implements MemberHost {
     let unwatchFiles: (() => void) | undefined;
     try {
       stop.throwIfAborted();
-      server = await makeServer(options, config, {
+      server = makeServer(options, config, {
         runtime,
         directories: storage.paths,
         meter,

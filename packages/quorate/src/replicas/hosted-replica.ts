@@ -1,6 +1,6 @@
-/** Starts the replica in a member's thread. The application's thread does not load this module. */
+/** Starts the replica in a member's thread. */
 import type { Replica } from '@quorate/fleet';
-import { starterInThisThread } from './locked-replica.ts';
+import { startInThisThread } from './locked-replica.ts';
 import type { ExclusiveStorage, Platform, ThreadStartup } from './platform.ts';
 import { type ApplicationPort, type HostContext, ThreadHost } from './thread/thread-host.ts';
 
@@ -9,7 +9,6 @@ export function hostReplica(platform: Platform, startup: ThreadStartup, port: Ap
   const { options, settings, hasLogger, isLeaving, isTakeover = false } = startup;
   let opened: ExclusiveStorage | undefined;
   const start = async ({ applicationStallMs, ...context }: HostContext): Promise<Replica> => {
-    const startReplica = await starterInThisThread(options, settings, platform);
     const own = await platform.openStorage(options);
     opened = own;
     const createRuntime: typeof own.createRuntime = async (...given) => ({
@@ -17,7 +16,7 @@ export function hostReplica(platform: Platform, startup: ThreadStartup, port: Ap
       applicationStallMs,
     });
     const storage = { ...own, createRuntime };
-    return startReplica({
+    return startInThisThread(options, settings, {
       ...context,
       platform,
       storage,

@@ -5,17 +5,19 @@ import { cloneableOptions, type OpenOptions } from '../options.ts';
 import type { Platform, ReplicaContext } from './platform.ts';
 import { settingsOf, startOwner } from './shared.ts';
 import type { Settings } from './shared-protocol.ts';
+import { startReplica } from './start-replica.ts';
 import { ThreadReplica } from './thread/thread-replica.ts';
 
-export type Starter = (context: ReplicaContext) => Promise<Replica>;
-
 /**
- * Returns the function that starts the replica. Rejects with StartError if its code or `thread` is
- * unavailable, which a process that shares its directory must not learn only at a takeover.
+ * Returns the function that starts the replica. Throws StartError if `thread` is unavailable, which
+ * a process that shares its directory must not learn only at a takeover.
  */
-export async function replicaStarter(options: OpenOptions, platform: Platform): Promise<Starter> {
+export function replicaStarter(
+  options: OpenOptions,
+  platform: Platform,
+): (context: ReplicaContext) => Promise<Replica> {
   const settings = options.shared === true ? settingsOf(options) : undefined;
-  if (options.thread !== true) return starterInThisThread(options, settings, platform);
+  if (options.thread !== true) return (context) => startInThisThread(options, settings, context);
   invariant(platform.prepareThread !== undefined, 'this platform has no threads');
   const startThread = platform.prepareThread();
   const memoryLimitBytes = platform.memoryLimitBytes?.(options);
@@ -33,12 +35,10 @@ export async function replicaStarter(options: OpenOptions, platform: Platform): 
 }
 
 /** With `settings`, the replica also serves the other processes of a shared directory. */
-export async function starterInThisThread(
+export function startInThisThread(
   options: OpenOptions,
   settings: Settings | undefined,
-  platform: Platform,
-): Promise<Starter> {
-  const start = await platform.loadReplica(options);
-  return (context) =>
-    settings === undefined ? start(options, context) : startOwner(options, settings, context, start);
+  context: ReplicaContext,
+): Promise<Replica> {
+  return settings === undefined ? startReplica(options, context) : startOwner(options, settings, context);
 }

@@ -3,7 +3,7 @@
  * on virtual time, so that both run the same option handling and startup code.
  */
 import type { Clock, Logger, Meter, Random } from '@quorate/base';
-import type { MemberHostContext, Replica } from '@quorate/fleet';
+import type { MemberHostContext, OpenPeerChannel } from '@quorate/fleet';
 import type { FormationConfig } from '@quorate/formation';
 import type { ServiceMethod } from '@quorate/rpc';
 import type { DataDirReference, DirectorySocket, HostLookup } from '@quorate/runtime';
@@ -20,8 +20,6 @@ export interface Platform {
   hostname(): string;
   /** Resolves the names in `cluster.join`. Default: the system's resolver. */
   readonly lookup?: HostLookup;
-  /** Makes a path absolute. Default: paths do not depend on a working directory. */
-  resolvePath?(path: string): string;
   /** Warns if the data directory is in a place where its data will be lost. */
   checkLocation?(dataDir: string, logger: Logger): void;
   /** Locks the data directory, creating it if necessary. Rejects with StorageError. */
@@ -32,8 +30,8 @@ export interface Platform {
     logs: MemberLogs,
     start: (storage: Storage) => DirectoryLock['start'],
   ): Promise<SharedDirectory>;
-  /** Loads all code that the replica needs in this thread, and returns the function that starts it. */
-  loadReplica(options: OpenOptions): Promise<StartReplica>;
+  /** Returns the function that connects a fleet's replica to the peer ports of others. */
+  peerChannels(options: OpenOptions, logs: MemberLogs): OpenPeerChannel;
   /** Changes what a member starts with, for simulations and tests. */
   adaptMember?(setup: MemberSetup): MemberSetup;
   /** Called once a member runs, before it is published. */
@@ -49,9 +47,6 @@ export interface Platform {
   /** Like {@link watchLoop}, for stalls that delay the other processes of a shared directory. */
   watchOwnerLoop?(logger: Logger): () => void;
 }
-
-/** Starts the replica of a locked directory in this thread. */
-export type StartReplica = (options: OpenOptions, context: ReplicaContext) => Promise<Replica>;
 
 /** What `open` provides to the replica that it starts. */
 export interface ReplicaContext {

@@ -3,9 +3,10 @@ import nodeProcess from 'node:process';
 import type { Replica } from '@quorate/fleet';
 import { type DurableOptions, knownOptions, memberConfigOf, type OpenOptions, optionPaths } from '../options.ts';
 import { DirectoryOwner } from './directory-owner.ts';
-import type { ReplicaContext, StartReplica } from './platform.ts';
+import type { ReplicaContext } from './platform.ts';
 import type { Settings } from './shared-protocol.ts';
 import { SharedReplica } from './shared-replica.ts';
+import { startReplica } from './start-replica.ts';
 
 /** A process that differs in these could not run the member, or would lock the others out. */
 const requiredSettings = ['name', 'cluster', 'the user id'];
@@ -33,12 +34,7 @@ export async function startShared(
 }
 
 /** Starts the replica of a directory that this process has locked, and serves it to the others. */
-export function startOwner(
-  options: OpenOptions,
-  settings: Settings,
-  context: ReplicaContext,
-  startReplica: StartReplica,
-): Promise<Replica> {
+export function startOwner(options: OpenOptions, settings: Settings, context: ReplicaContext): Promise<Replica> {
   const { platform, storage, logs, broken, isLeaving = false } = context;
   return DirectoryOwner.start({
     clock: platform.clock,

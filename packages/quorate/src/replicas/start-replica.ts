@@ -1,6 +1,6 @@
 /** Selects the kind of replica that the options of `open` describe. */
 import { type ScopedMeter, scopedMeter, silentMeter } from '@quorate/base';
-import { FleetReplica, type OpenPeerChannel, type Replica } from '@quorate/fleet';
+import { FleetReplica, type Replica } from '@quorate/fleet';
 import type { FleetSettings } from '@quorate/formation';
 import { type HostLookup, PromMeter, peerFinder } from '@quorate/runtime';
 import type { Runtime } from '@quorate/server';
@@ -10,24 +10,17 @@ import { hasPorts } from '../ports.ts';
 import { EmbeddedHost, EmbeddedMember } from './embedded-member.ts';
 import type { ReplicaContext } from './platform.ts';
 
-/** Starts the replica of a locked directory. Only a fleet calls `peerChannels`, to connect to the peer ports of others. */
-export function startReplica(
-  options: OpenOptions,
-  given: ReplicaContext,
-  peerChannels: () => OpenPeerChannel,
-): Promise<Replica> {
+/** Starts the replica of a locked directory. */
+export function startReplica(options: OpenOptions, given: ReplicaContext): Promise<Replica> {
   const context = { ...given, findPeers: findPeersOf(options.cluster, given.platform.lookup) };
   const fleet = discoverySettingsOf(options.cluster)?.fleet;
-  return fleet === undefined
-    ? EmbeddedMember.start(options, context)
-    : startFleetReplica(options, fleet, context, peerChannels);
+  return fleet === undefined ? EmbeddedMember.start(options, context) : startFleetReplica(options, fleet, context);
 }
 
 async function startFleetReplica(
   options: OpenOptions,
   settings: FleetSettings,
   context: ReplicaContext,
-  peerChannels: () => OpenPeerChannel,
 ): Promise<Replica> {
   const { platform, logs, broken, isLeaving, onWait, onFatal } = context;
   // The replica's successive members share one meter, which collects the process metrics once.
@@ -44,7 +37,7 @@ async function startFleetReplica(
       meter,
       isLeaving,
       onWait,
-      openChannel: peerChannels(),
+      openChannel: platform.peerChannels(options, logs),
       openHost: (fleet) => {
         memberMeter?.close();
         memberMeter = scopedMeter(meter);

@@ -64,7 +64,7 @@ export class Gateway {
   #begin(exchange: Exchange): void {
     try {
       const call = new (exchange.method.kind === 'unary' ? UnaryCall : StreamCall)(exchange, this.#context);
-      // The connection or stream can close before its request gets here, for example while this module loads.
+      // The connection or stream can close before its request gets here.
       if (exchange.request.socket.destroyed || exchange.response.destroyed) call.close();
       else call.begin();
     } catch (error) {

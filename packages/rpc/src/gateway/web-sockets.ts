@@ -4,30 +4,47 @@
  */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { type Duplex, Readable, Writable } from 'node:stream';
-import { type WebSocket, WebSocketServer } from 'ws';
+import type { WebSocket, WebSocketServer } from 'ws';
 import type { HttpListener, HttpRequest, HttpResponse } from '../http.ts';
 import type { CallContext } from './calls/call-context.ts';
 import { jsonBytesMax } from './calls/request-message.ts';
 
 export class WebSockets {
   readonly #serve: HttpListener;
-  readonly #server: WebSocketServer;
+  readonly #context: CallContext;
+  #server: WebSocketServer | undefined;
 
   constructor(serve: HttpListener, context: CallContext) {
     this.#serve = serve;
-    this.#server = new WebSocketServer({
-      noServer: true,
-      // Compression would let an unauthenticated client spend the member's CPU and memory cheaply.
-      perMessageDeflate: false,
-      maxPayload: jsonBytesMax(context),
-      handleProtocols: (protocols) => (protocols.has('Bearer') ? 'Bearer' : false),
-    });
+    this.#context = context;
   }
 
   accept(request: IncomingMessage, socket: Duplex, head: Buffer): void {
-    this.#server.handleUpgrade(request, socket, head, (webSocket) => {
-      this.#serve(requestOf(request, webSocket), responseOf(webSocket));
+    // The connection can fail while the library loads.
+    socket.on('error', () => {});
+    this.#loadServer().then(
+      (server) =>
+        server.handleUpgrade(request, socket, head, (webSocket) => {
+          this.#serve(requestOf(request, webSocket), responseOf(webSocket));
+        }),
+      (error: unknown) => {
+        this.#context.logger.error('failed to load the WebSocket library', { error: String(error) });
+        socket.destroy();
+      },
+    );
+  }
+
+  async #loadServer(): Promise<WebSocketServer> {
+    if (this.#server !== undefined) return this.#server;
+    const { WebSocketServer } = await import('ws');
+    this.#server ??= new WebSocketServer({
+      noServer: true,
+      // Compression would let an unauthenticated client spend the member's CPU and memory cheaply.
+      perMessageDeflate: false,
+      maxPayload: jsonBytesMax(this.#context),
+      handleProtocols: (protocols) => (protocols.has('Bearer') ? 'Bearer' : false),
     });
+    return this.#server;
   }
 }
 

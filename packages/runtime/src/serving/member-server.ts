@@ -39,8 +39,8 @@ import { type HostUrl, isSecure } from './host-url.ts';
 import { HostWatch, type HostWatchOptions } from './host-watch.ts';
 import { dashboardAccess, type HttpAccess, withAccess, withWebSocketAccess } from './http/access.ts';
 import { isDashboardPath } from './http/dashboard.ts';
+import { gatewayListeners, isGatewayPath } from './http/gateway.ts';
 import { type HealthSource, memberHealth, replicaHealth, waitingHealth } from './http/health-source.ts';
-import { isGatewayPath, lazyGateway } from './http/lazy-gateway.ts';
 import { type MetricsSource, makeRoutes } from './http/routes.ts';
 import { SeatlessPort } from './seatless-port.ts';
 
@@ -169,7 +169,7 @@ export class MemberServer {
     const health = this.#healthOf(memberHealth(member, { problems, host: this.#host }));
     const methods = this.#methods(member);
     const { budget } = member;
-    const gateway = lazyGateway(methods, { clock, logger, budget, receiveBytesMax: this.#receiveBytesMax });
+    const gateway = gatewayListeners(methods, { clock, logger, budget, receiveBytesMax: this.#receiveBytesMax });
     const hasClientGateway = hasGateway || dashboardAt === 'client';
     const routes = makeRoutes({
       ...{ health, metrics, meter, logger, applicationStallMs },

@@ -5,8 +5,8 @@
 import type { Logger, Meter, Problems } from '@quorate/base';
 import type { HttpListener, PortServices } from '@quorate/rpc';
 import { isDashboardPath } from './http/dashboard.ts';
+import { isGatewayPath } from './http/gateway.ts';
 import { noSeatText, seatlessPortHealth } from './http/health-source.ts';
-import { isGatewayPath } from './http/lazy-gateway.ts';
 import { errorText } from './http/respond.ts';
 import { type MetricsSource, makeRoutes } from './http/routes.ts';
 

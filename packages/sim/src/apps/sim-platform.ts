@@ -5,13 +5,7 @@
 import type { Clock, Random } from '@quorate/base';
 import { parseEndpoint } from '@quorate/client/internal';
 import { fleetKeepalive, type OpenPeerChannel } from '@quorate/fleet';
-import {
-  type MemberSetup,
-  type Platform,
-  type Storage,
-  standaloneTransport,
-  startReplica,
-} from '@quorate/quorate/internal';
+import { type MemberSetup, type Platform, type Storage, standaloneTransport } from '@quorate/quorate/internal';
 import { type Member, memberDefaults } from '@quorate/server';
 import type { SimProcess } from '../cluster/process.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -54,8 +48,7 @@ export function simPlatform(options: SimPlatformOptions): Omit<Platform, 'openSt
     // A name with a single address is dialed by name, which the simulated network cannot do.
     lookup: () => Promise.resolve([...host.resolve(), ...host.resolve()]),
     shareStorage: () => Promise.reject(new Error('this platform has no shared directories')),
-    // A dynamic import would complete in real time, which no seed determines.
-    loadReplica: async () => (given, context) => startReplica(given, context, () => openChannel),
+    peerChannels: () => openChannel,
     adaptMember: (setup) => adaptMember(setup, host),
     onMemberStarted: (member) => registerMember(member, options),
   };

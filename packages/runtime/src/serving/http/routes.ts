@@ -4,9 +4,9 @@ import { fileDescriptorLimit, type HttpListener, type HttpRequest, type HttpResp
 import type { RevisionSample } from '@quorate/server';
 import { ChecksEndpoint, memberChecks } from './checks.ts';
 import { isDashboardPath, serveDashboard } from './dashboard.ts';
+import { isGatewayPath } from './gateway.ts';
 import { HealthEndpoint } from './health.ts';
 import type { HealthSource } from './health-source.ts';
-import { isGatewayPath } from './lazy-gateway.ts';
 import { errorText, isGet } from './respond.ts';
 
 /** Provides metrics in the Prometheus text format. */
