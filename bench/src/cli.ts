@@ -23,7 +23,6 @@ const benchmarks = new Map<string, Benchmark>([
     { summary: 'startup without a saved index, or opening a small store compared with lmdb and node:sqlite' },
   ],
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
-  ['queue-history', { summary: 'time to list a page of completed jobs as their number grows, compared with BullMQ' }],
   ['pubsub', { summary: 'throughput and latency of pub/sub, compared with Redis' }],
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
   ['pauses', { summary: 'put latency during compaction, defragmentation and backups' }],

@@ -23,8 +23,6 @@ export interface QueueConnection {
   addAll(jobs: readonly JobData[]): Promise<unknown>;
   /** Starts a worker, which {@link close} stops. */
   work(handler: (job: JobData) => Promise<void>, concurrency: number): Promise<unknown>;
-  /** Reads the newest completed jobs, and returns their number. */
-  listCompleted(limit: number): Promise<number>;
   close(): Promise<void>;
 }
 
@@ -49,11 +47,6 @@ async function connectQuorate({ queue: name, ports, keepCount }: Target, checkou
       worker = queue.work(({ data }) => handler(data), { concurrency });
       return queue.counts();
     },
-    listCompleted: async (limit) => {
-      let count = 0;
-      for await (const _ of queue.history.list({ limit })) count++;
-      return count;
-    },
     close: async () => {
       await worker?.close();
       db.close();
@@ -76,7 +69,6 @@ async function connectBullMq({ queue: name, ports, keepCount }: Target): Promise
       worker = new Worker<JobData>(name, ({ data }) => handler(data), { connection, concurrency });
       return worker.waitUntilReady();
     },
-    listCompleted: async (limit) => (await queue.getCompleted(0, limit - 1)).length,
     close: async () => {
       await worker?.close();
       await queue.close();

@@ -9,8 +9,6 @@ export type MemberId = bigint;
 export type ClusterId = bigint;
 /** An unsigned 64-bit lease id. 0n means no lease. */
 export type LeaseId = bigint;
-/** A watcher id, unique within its stream. It is a signed 64-bit integer on the wire. */
-export type WatchId = bigint;
 
 /** The id that stands for an unknown leader or for no vote. */
 export const noMember: MemberId = 0n;

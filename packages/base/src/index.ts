@@ -47,7 +47,6 @@ export {
   noLease,
   noMember,
   parseId,
-  type WatchId,
 } from './ids.ts';
 export { type Key, keyFromBytes, keyToBytes, prefixEnd } from './keys.ts';
 export { MemoryDisk } from './memory-disk.ts';

@@ -65,8 +65,6 @@ export interface LmdbFactoryOptions {
   readonly quotaBytes?: number | undefined;
   /** Overrides the initial map size. */
   readonly mapSizeBytes?: number;
-  /** The store whose sizes the metrics report. Defaults to `db`. */
-  readonly meteredName?: string;
   /** Returns the free space on the disk that holds `path`. Defaults to statfs. */
   readonly freeBytes?: (path: string) => Promise<number>;
   /** Reads pages for the checks before a commit, and for prefetching. Defaults to libuv's pool. */
@@ -242,7 +240,7 @@ class LmdbBackendFactory implements BackendFactory {
   async #openAt(name: string, path: string, reading: OpenScan): Promise<Backend> {
     const { clock, logger, crash } = this.#options;
     const engine = await this.#openEngine(name, path, reading);
-    const isMetered = name === (this.#options.meteredName ?? 'db');
+    const isMetered = name === 'db';
     if (isMetered) this.#metered = engine;
     const sizes = { sizeBytes: engine.sizeBytes(), sizeInUseBytes: engine.sizeInUseBytes() };
     logger.info('opened backend', { path: this.#displayPath(path), ...sizes });
