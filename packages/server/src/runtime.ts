@@ -111,7 +111,7 @@ export interface Runtime {
   readonly crash: CrashPoints;
   /** Called before each write of log entries. Throws, fatally, if they would not be durable. */
   readonly checkStorage?: (() => void) | undefined;
-  /** CRC-32C of `bytes`, continuing from `seed`. Used for WAL records, snapshots and HashKV. */
+  /** CRC-32C of `bytes`, continuing from `seed`. Used for rows, the saved key index, snapshots and HashKV. */
   readonly checksum: (bytes: Uint8Array, seed: number) => number;
   readonly passwords: PasswordHasher;
   /** Workers for large ranges. Default: they are read on the member's own thread. */

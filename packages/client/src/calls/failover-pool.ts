@@ -82,7 +82,8 @@ export class FailoverPool extends EndpointPool {
   }
 
   timedOut(connection: Connection, { sentMs, sequence }: Flight): void {
-    // Probes miss some faults, so they cannot vouch for a connection that serves nothing but them.
+    // A faulty connection may still respond to probes. It is therefore also replaced if no call or
+    // stream has had a response on it since this call began, unless a known outage explains that.
     const isUnexplained = connection.state === 'serving' && this.#outage === undefined;
     if (connection.isSilentSince(sentMs)) this.stalled(connection);
     else if (isUnexplained && connection.flightsAtResponse <= sequence) this.#replace(connection);

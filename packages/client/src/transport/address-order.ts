@@ -10,9 +10,10 @@ interface Address {
 const lastOrders = new WeakMap<Endpoint, readonly Address[]>();
 
 /**
- * Keeps the resolver's order for the first dial, and if `isReconnect` says that a connection was
- * lost or is being replaced. Any other dial starts at the address after the previous one's, in sorted order, because a
- * DNS server's own rotation could otherwise cancel this one.
+ * Returns the addresses in the order in which to try them. The first dial keeps the resolver's order,
+ * and so does a reconnect, which replaces an established connection. Any other dial starts one address
+ * further than the previous one. It counts in the sorted list of addresses, because a DNS server that
+ * rotates its responses could otherwise put the same address first every time.
  */
 export function arrangeAddresses(
   endpoint: Endpoint,

@@ -187,7 +187,10 @@ function withoutCovered(spans: readonly GuardedSpan[]): GuardedSpan[] {
   return kept;
 }
 
-/** Returns whether `outer` covers `inner`, apart from any keys before its own start. */
+/**
+ * Returns whether `outer` ends no earlier than `inner`, and was read at the same or an older revision.
+ * If it also starts no later, its comparison fails whenever that of `inner` would.
+ */
 function coversEnd(outer: GuardedSpan, inner: GuardedSpan): boolean {
   return outer.revision <= inner.revision && compareEnds(outer.span, inner.span) >= 0;
 }

@@ -118,7 +118,11 @@ export class HistoryCompactor {
     return Math.ceil(history.count / 2);
   }
 
-  /** Whether a compaction can help a write of `cost` onto this member's disk. In a cluster, all members lose the history. */
+  /**
+   * Returns whether compacting the history can free enough of this member's disk for a write of `cost`
+   * bytes. A cluster requires a larger gain, because the compaction also removes the history from the
+   * members that have free space.
+   */
   #mayCompactForDisk(history: History, cost: number): boolean {
     const { config, disk, live, quota } = this.#options;
     // A write that exceeds the free disk space fits only into free pages of several times its size.
