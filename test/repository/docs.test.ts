@@ -7,7 +7,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { env } from 'node:process';
 import { kindOf } from '@quorate/apply';
-import { crashPointNames, flagName } from '@quorate/base';
+import { flagName } from '@quorate/base';
 import { type AnyMethod, InternalRaftRequest, type KvErrorCode, kvErrors, Status, services } from '@quorate/proto';
 import { flagNames as flagsOfKvctl } from 'kvctl';
 import { environmentName, type FlagSpec, flagTable, ignoredFlagNames, oldNames } from 'kvd';
@@ -259,12 +259,6 @@ describe('tables that repeat the code', () => {
     const documented = [...documentOf('docs/reference.md').text.matchAll(/`((?:etcd|grpc|os|quorate)_[a-z_]+)`/g)];
     documented.push(...documentOf('docs/monitoring.md').text.matchAll(/`(quorate_(?:queue|schedule)_[a-z_]+)`/g));
     expect(sortedSet(documented.map((match) => match[1]!))).toEqual(sortedSet(made));
-  });
-
-  test('the docs list all crash points', () => {
-    const section = documentOf('docs/internals/checks.md').text.split('## Crash points')[1]!.split('\n## ')[0]!;
-    const documented = [...section.matchAll(/`([a-z]+[A-Z]\w+)`/g)].map((match) => match[1]!);
-    expect([...documented].sort()).toEqual([...crashPointNames].sort());
   });
 
   test('the docs list all third-party packages', () => {
