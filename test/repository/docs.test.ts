@@ -122,7 +122,7 @@ describe('names', () => {
       'onApplicationShutdown',
       'app.enableShutdownHooks()',
     ];
-    const ofBullMq = ['jobId', 'job.waitUntilFinished'];
+    const ofBullMq = ['getCompleted', 'jobId', 'job.waitUntilFinished'];
     const isFine = (found: string): boolean => {
       if ([...ofBullMq, ...ofNestJs].includes(found) || !isName.test(found) || !/[a-z][A-Z]/.test(found)) return true;
       return found
