@@ -12,8 +12,6 @@ export interface Mutation {
   /** Text that occurs exactly once in the file, and its replacement. */
   readonly from: string;
   readonly to: string;
-  /** The position of `from`, which then need not be unique. */
-  readonly offset?: number;
 }
 
 /** An entry of the catalog. It has a `test`, `violates` or both, which say what should detect it. */
@@ -64,11 +62,7 @@ export function mutationPlugin(root: string, active: () => Mutation | undefined)
   };
 }
 
-function mutated({ id, file, from, to, offset }: Mutation, source: string): string {
-  if (offset !== undefined) {
-    if (!source.startsWith(from, offset)) throw new Error(`${id}: ${file} has changed since the mutant was generated`);
-    return source.slice(0, offset) + to + source.slice(offset + from.length);
-  }
+function mutated({ id, file, from, to }: Mutation, source: string): string {
   const parts = source.split(from);
   if (parts.length === 2) return parts.join(to);
   throw new Error(`${id}: its text occurs ${parts.length - 1} times in ${file}; move it to the equivalent code`);

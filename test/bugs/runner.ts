@@ -8,15 +8,15 @@ export function sampleOf<Item>(items: readonly Item[], size: number, seed: numbe
   return items.slice(0, size).map(() => left.splice(random.below(left.length), 1)[0]!);
 }
 
-/** Calls `run` for each item in order, with at most `jobs` calls in flight. Concurrent calls differ in `job`. */
+/** Calls `run` for each item in order, with at most `jobs` calls in flight. */
 export async function inParallel<Item>(
   items: Iterable<Item>,
   jobs: number,
-  run: (item: Item, job: number) => Promise<void>,
+  run: (item: Item) => Promise<void>,
 ): Promise<void> {
   const left = [...items].values();
-  const drain = async (_: unknown, job: number): Promise<void> => {
-    for (const item of left) await run(item, job);
+  const drain = async (): Promise<void> => {
+    for (const item of left) await run(item);
   };
   await Promise.all(Array.from({ length: jobs }, drain));
 }

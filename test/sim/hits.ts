@@ -1,4 +1,4 @@
-/** Reads the probes of the running process, and relates them to the workloads or tests that ran. */
+/** Reads the probes of the running process, and relates them to the workloads that ran. */
 
 /** The indexes of the units that ran, for each file that is loaded and has probes. */
 export type Hits = Readonly<Record<string, readonly number[]>>;
@@ -18,9 +18,4 @@ export function takeHits(): Hits {
     flags.fill(0);
   }
   return hits;
-}
-
-export function reaches(hits: Hits, { file, unit }: CodePoint): boolean {
-  const units = hits[file] ?? [];
-  return unit === undefined ? units.length > 0 : units.includes(unit);
 }

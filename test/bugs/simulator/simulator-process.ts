@@ -21,8 +21,6 @@ export interface Seeds {
   readonly localReads?: boolean | undefined;
   /** Default: equal CPU time for all workloads. */
   readonly weights?: Weights | undefined;
-  /** Receives the target and the hits of each seed as a JSON line. Violations are then ignored. */
-  readonly hitsFile?: string;
 }
 
 export interface Outcome {
@@ -32,9 +30,6 @@ export interface Outcome {
   readonly cpuSeconds: number;
   readonly failure?: { readonly kind: 'violation' | 'crash' | 'hang'; readonly text: string };
 }
-
-/** The simulator crashed or hung while it was loading. */
-export class EarlyExit extends Error {}
 
 /** Runs seeds in a new process, and stops at the first failure. */
 export type Simulator = (seeds: Seeds) => Promise<Outcome>;
@@ -114,7 +109,7 @@ export async function runProgram(node: string, program: string, limits: Seeds): 
     return { ...outcome, failure: { kind: 'hang', text: 'the simulation does not finish' } };
   }
   const [code, signal] = await closed;
-  if (current === undefined) throw new EarlyExit(`the simulator exited before its first seed:\n${stderr}`);
+  if (current === undefined) throw new Error(`the simulator exited before its first seed:\n${stderr}`);
   const outcome = { seed: current.seed, target: current.target, cpuSeconds };
   if (code === 0) return outcome;
   const reason = /^(?:\w*Error|FATAL ERROR)\b.*/m.exec(stderr)?.[0] ?? `exit with ${signal ?? code}`;

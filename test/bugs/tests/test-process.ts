@@ -10,21 +10,18 @@ const timeoutMsMin = 60_000;
 const firstMsMax = 30 * 60_000;
 
 export class TestProcess {
-  readonly #probedFiles: readonly string[];
   /** How long each test took without a mutation. */
   readonly #normalMs = new Map<string, number>();
   #child: ChildProcess | undefined;
 
-  /** The verdicts report the hits in `probedFiles`. */
-  constructor(probedFiles: readonly string[] = []) {
-    this.#probedFiles = probedFiles;
+  constructor() {
     process.on('exit', this.#kill);
   }
 
   /** Runs one trial at a time. Run a test without a mutation first, which sets its timeout. */
   run(trial: Trial): Promise<Verdict> {
     // A separate process group lets one signal kill the child and all its descendants.
-    this.#child ??= fork(fileURLToPath(new URL('trial.js', import.meta.url)), this.#probedFiles, { detached: true });
+    this.#child ??= fork(fileURLToPath(new URL('trial.js', import.meta.url)), { detached: true });
     const child = this.#child;
     const normalMs = trial.mutation && this.#normalMs.get(trial.test);
     const timer = setTimeout(
@@ -36,7 +33,7 @@ export class TestProcess {
       child.once('message', resolve);
       child.once('exit', (code, signal) => {
         this.#child = undefined;
-        if (signal === 'SIGKILL') resolve({ failure: 'the test hangs', hits: {}, cpuSeconds: 0 });
+        if (signal === 'SIGKILL') resolve({ failure: 'the test hangs' });
         else reject(new Error(`the runner for ${trial.test} exited with ${signal ?? code}`));
       });
       child.send(trial);

@@ -1,14 +1,12 @@
 /**
  * Runs tests against one mutation after another, in a single process that caches compiled modules.
  * Mutations are applied at load time, so the files on disk are unchanged. `TestProcess` starts this
- * script with the files that get probes, sends it trials, and receives their verdicts.
+ * script, sends it trials, and receives their verdicts.
  */
 import { on } from 'node:events';
 import { join } from 'node:path';
 import { createVitest, type TestRunResult } from 'vitest/node';
 import { limitsPlugin } from '../../sim/bundle.ts';
-import { probePlugin } from '../../sim/code-coverage.ts';
-import type { Hits } from '../../sim/hits.ts';
 import { checkApplies, type Mutation, mutationPlugin } from '../bug.ts';
 
 export interface Trial {
@@ -20,9 +18,6 @@ export interface Trial {
 export interface Verdict {
   /** Description of the failure. Undefined if all tests passed. */
   readonly failure: string | undefined;
-  readonly hits: Hits;
-  /** CPU time of the slowest test file. */
-  readonly cpuSeconds: number;
 }
 
 const trials = on(process, 'message') as AsyncIterable<[Trial]>;
@@ -44,11 +39,7 @@ const vitest = await createVitest(
     include: ['packages/*/src/**/*.test.ts', 'test/**/*.test.ts'],
     // The builds of earlier releases have test files with the same names.
     exclude: ['**/dist/**', '**/node_modules/**'],
-    setupFiles: [
-      'test/support/vitest/equality.ts',
-      'test/support/vitest/debug-asserts.ts',
-      'test/bugs/tests/record-usage.ts',
-    ],
+    setupFiles: ['test/support/vitest/equality.ts', 'test/support/vitest/debug-asserts.ts'],
     testTimeout: 600_000,
     hookTimeout: 600_000,
   },
@@ -56,7 +47,7 @@ const vitest = await createVitest(
     logLevel: 'error',
     resolve: fromSource,
     ssr: { resolve: fromSource },
-    plugins: [mutationPlugin(root, () => active), probePlugin(root, process.argv.slice(2)), await limitsPlugin(root)],
+    plugins: [mutationPlugin(root, () => active), await limitsPlugin(root)],
   },
 );
 for await (const [{ test, mutation }] of trials) {
@@ -69,7 +60,7 @@ for await (const [{ test, mutation }] of trials) {
   vitest.state.filesMap.clear();
   vitest.state.clearErrors();
   const result = await vitest.runTestSpecifications(specifications);
-  process.send!({ failure: failureOf(result), ...usageOf(result) } satisfies Verdict);
+  process.send!({ failure: failureOf(result) } satisfies Verdict);
 }
 
 /** Activates a mutant and invalidates the cached modules of the previous and the new one. */
@@ -89,17 +80,4 @@ function failureOf({ testModules, unhandledErrors }: TestRunResult): string | un
     return `the test file failed to load, or one of its hooks failed: ${error?.message}`;
   }
   return unhandledErrors.length > 0 ? String(unhandledErrors[0]) : undefined;
-}
-
-/** Combines what record-usage.ts has attached to the tests. */
-function usageOf({ testModules }: TestRunResult): Omit<Verdict, 'failure'> {
-  const hits: Record<string, readonly number[]> = {};
-  let cpuSeconds = 0;
-  for (const test of testModules.flatMap((module) => [...module.children.allTests()])) {
-    const usage = test.meta() as Partial<Verdict>;
-    cpuSeconds = Math.max(cpuSeconds, usage.cpuSeconds ?? 0);
-    for (const [file, units] of Object.entries(usage.hits ?? {}))
-      hits[file] = [...new Set([...(hits[file] ?? []), ...units])];
-  }
-  return { hits, cpuSeconds };
 }
