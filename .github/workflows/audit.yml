@@ -24,4 +24,4 @@ jobs:
           node-version: 24
       # The workspaces in packages/ declare every library that reaches users. Some bundled ones are
       # development dependencies.
-      - run: npm audit --workspace packages --include dev
+      - run: npm audit --workspaces --workspace packages --include dev
