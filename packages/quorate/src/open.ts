@@ -82,7 +82,7 @@ function withNeededSpace(error: unknown, options: OpenOptions): unknown {
   // The newest segment is rewritten, the next one is preallocated, and the log is replayed into the store.
   const neededBytes = 2 * walSegmentBytes + logWindowBytesMax;
   const cause = error.code === 'EDQUOT' ? 'disk quota exceeded' : 'no space left on device';
-  const reason = `${cause}: open() needs up to ${Math.ceil(neededBytes / 1024 ** 2)} MiB of free disk space`;
+  const reason = `${cause}: open() needs up to ${Math.ceil(neededBytes / 1024 ** 2)} MiB of free disk space, and free inodes`;
   return new StorageError(error.subject, error.verb, reason, { ...error.context, neededBytes }, error);
 }
 

@@ -9,8 +9,6 @@ import {
   open,
   readdir,
   rename,
-  type Stats,
-  type StatsFs,
   statfs,
   unlink,
   write,
@@ -18,13 +16,13 @@ import {
   writev,
   writevSync,
 } from 'node:fs';
-import { readAsync, syncPath } from '@quorate/base/node';
+import { type CapacityCalls, readAsync, syncPath } from '@quorate/base/node';
 
 /**
  * All calls but `writeNow` run on another thread, in no particular order, and reject with the error
  * of node:fs. Reads and writes may transfer fewer bytes than requested.
  */
-export interface FileCalls {
+export interface FileCalls extends CapacityCalls {
   /**
    * Reads into `target`. Resolves with the number of bytes read, which is 0 at the end of the file.
    */
@@ -40,9 +38,6 @@ export interface FileCalls {
   close(fd: number): Promise<void>;
   truncate(fd: number, sizeBytes: number): Promise<void>;
   fstat(fd: number): Promise<{ readonly size: number }>;
-  lstat(path: string): Promise<Pick<Stats, 'blocks' | 'size'>>;
-  statfs(path: string): Promise<Pick<StatsFs, 'bavail' | 'bfree' | 'blocks' | 'bsize' | 'type'>>;
-  readdir(path: string): Promise<string[]>;
   /** Creates a directory and its parents. Resolves with the first one that it created, if any. */
   mkdir(path: string, mode: number): Promise<string | undefined>;
   rename(from: string, to: string): Promise<void>;

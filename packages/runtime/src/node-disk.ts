@@ -21,18 +21,10 @@ import { constants } from 'node:fs';
 import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { type Disk, type DiskFile, invariant, isMacMetadata } from '@quorate/base';
-import { inheritOwner, nodeClock, type PinnedDirectory } from '@quorate/base/node';
+import { inheritOwner, nodeClock, type PinnedDirectory, readDiskCapacity } from '@quorate/base/node';
 import { type FileCalls, nodeFileCalls } from './file-calls.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 import { startWorkerThread, threadsShareDescriptors } from './worker-thread.ts';
-
-/** The statfs(2) types of ext4, which reserves blocks for root, and of overlayfs, which usually runs on it. */
-const rootReserveTypes = [0xef53, 0x794c7630];
-/** The free blocks that ext4 withholds even from root. */
-const ext4OwnBlocks = 4096;
-const xfsType = 0x58465342;
-/** The unit of `blocks` in stat(2). */
-const statBlockBytes = 512;
 
 /**
  * Larger reads check the file size first, so that a corrupt length cannot cause a huge allocation.
@@ -105,22 +97,8 @@ export class NodeDisk implements Disk {
   }
 
   async freeBytes(): Promise<number> {
-    const { bavail, bfree, blocks, bsize, type } = await this.#inRoot((root) => this.#calls.statfs(root));
-    // Some FUSE file systems report no size at all.
-    if (blocks * bsize === 0) return Number.POSITIVE_INFINITY;
-    if (type === xfsType) return bavail * bsize + (await this.#preallocatedBytes());
-    const hasRootReserve = rootReserveTypes.includes(type) && process.geteuid?.() === 0;
-    return Math.max(bavail, hasRootReserve ? bfree - ext4OwnBlocks : 0) * bsize;
-  }
-
-  /**
-   * Returns the space that XFS has allocated beyond the end of the root's files, which can double a
-   * growing file. statfs counts it as used, but XFS releases it to any write that would otherwise fail.
-   */
-  async #preallocatedBytes(): Promise<number> {
-    const statOf = (name: string) => unlessAbsent(this.#at(name, (real) => this.#calls.lstat(real)));
-    const files = await Promise.all((await this.list('.')).map(statOf));
-    return files.reduce((sum, file) => sum + (file ? Math.max(file.blocks * statBlockBytes - file.size, 0) : 0), 0);
+    const capacity = await this.#inRoot((root) => readDiskCapacity(root, this.#calls));
+    return capacity?.writableBytes ?? Number.POSITIVE_INFINITY;
   }
 
   #openFile(path: string, flags: number, writable: boolean): Promise<DiskFile> {

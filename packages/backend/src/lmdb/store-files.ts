@@ -1,8 +1,8 @@
 /** Durable operations on store files and directories. Failures reject with StorageError. */
-import { mkdir, rename, stat, statfs, unlink } from 'node:fs/promises';
+import { mkdir, rename, stat, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { FatalError, StorageError, type StorageVerb } from '@quorate/base';
-import { type PinnedDirectory, syncPath as syncNow } from '@quorate/base/node';
+import { type PinnedDirectory, readDiskCapacity, syncPath as syncNow } from '@quorate/base/node';
 
 /** The directory of the stores. Every operation on a path must run inside `use`. */
 export type StoreDirectory = Pick<PinnedDirectory, 'path' | 'check' | 'use'>;
@@ -41,11 +41,10 @@ export async function fileExists(path: string): Promise<boolean> {
   });
 }
 
-/** Returns the free space on the disk that holds the file at `path`. */
+/** Returns the free space on the disk that holds the file at `path`, or Infinity if it is unknown. */
 export async function freeBytesAt(path: string): Promise<number> {
-  const { bavail, blocks, bsize } = await attempt('read', path, () => statfs(dirname(path)));
-  // Some file systems report no size at all.
-  return blocks === 0 ? Number.POSITIVE_INFINITY : bavail * bsize;
+  const capacity = await attempt('read', path, () => readDiskCapacity(dirname(path)));
+  return capacity?.writableBytes ?? Number.POSITIVE_INFINITY;
 }
 
 /** Removes a store and its lock file, if they exist. */

@@ -1,5 +1,6 @@
 export { backgroundClock, hostClock, nodeClock } from './clock.ts';
 export { discard } from './discard.ts';
+export { type CapacityCalls, type DiskCapacity, readDiskCapacity } from './disk-capacity.ts';
 export { processDiskReads, processMajorFaults } from './disk-reads.ts';
 export { withNodeImmediates } from './immediates.ts';
 export { inheritOwner } from './inherit-owner.ts';

@@ -2,9 +2,10 @@
  * Monitors the free space of a member's disks and warns well before one is full. All members hold
  * the same data, so their disks fill up at almost the same time.
  */
-import { stat, statfs } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { mayHavePrinted, offlineDefragmentAdvice } from '@quorate/backend';
 import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
+import { type DiskCapacity, readDiskCapacity } from '@quorate/base/node';
 
 const pollIntervalMs = 1_000;
 /** Free space is low when it is below both this fraction of the disk and `lowBytesMax`. */
@@ -13,12 +14,6 @@ const lowBytesMax = 16 * 1024 ** 3;
 
 /** Interval for repeating a warning that is inherent in the size of the disk. */
 const dailyMs = 24 * 3_600_000;
-
-/** The free space and total size of a disk. */
-export interface DiskCapacity {
-  readonly freeBytes: number;
-  readonly sizeBytes: number;
-}
 
 /** How close a disk is to full, on the same scale as quota pressure. */
 export type DiskPressure = 'none' | 'high' | 'critical';
@@ -88,7 +83,8 @@ export class DiskSpace {
 
   async #check(path: string): Promise<{ freeBytes: number; problem: Problem | undefined } | undefined> {
     const { directories, meter, problems, sizes } = this.#options;
-    const capacity = await capacityOf(path);
+    // Writers report any I/O errors themselves.
+    const capacity = await readDiskCapacity(path).catch(() => undefined);
     if (capacity === undefined) return undefined;
     const labels = { path };
     meter.gauge({ name: 'quorate_disk_free_bytes', help: 'Free space of the disk.', labels }).set(capacity.freeBytes);
@@ -105,7 +101,7 @@ const noticeBytesMax = 4 * 1024 ** 3;
 /** Returns the problem with a disk's free space, or undefined if there is enough. */
 export function spaceProblem(
   path: string,
-  capacity: DiskCapacity,
+  capacity: Pick<DiskCapacity, 'freeBytes' | 'sizeBytes'>,
   sizes: MemberSizes,
   defragment = 'kvctl defrag',
 ): Problem | undefined {
@@ -128,18 +124,6 @@ export function spaceProblem(
   const message =
     'not enough disk space for a second copy of the store, which defragmentation and receiving a snapshot require';
   return { level: 'warn', message, facts: { ...facts, neededBytes: copyBytes }, repeatMs: dailyMs };
-}
-
-/**
- * Returns undefined if the file system reports no size. Writers report any I/O errors themselves.
- */
-async function capacityOf(path: string): Promise<DiskCapacity | undefined> {
-  try {
-    const { bavail, blocks, bsize } = await statfs(path);
-    return blocks === 0 ? undefined : { freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
-  } catch {
-    return undefined;
-  }
 }
 
 /** Returns the first directory on each distinct device. */
