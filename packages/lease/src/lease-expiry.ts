@@ -156,6 +156,11 @@ export class LeaseExpiry<Lease extends TimedLease> {
     return due;
   }
 
+  /** Makes a lease that {@link takeDue} has just returned due again after `delayMs`. */
+  postpone(lease: Lease, delayMs: number): void {
+    this.#running.set(lease, this.#clock.nowMs() + delayMs);
+  }
+
   /**
    * Returns up to `max` leases whose checkpoint is missing or old, with their remaining TTL, and
    * marks those checkpoints as proposed. These are long leases, and optionally inherited ones. It

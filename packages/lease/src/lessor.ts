@@ -268,6 +268,11 @@ export class Lessor {
     return this.#expiry.takeDue(max, againMs);
   }
 
+  /** See {@link LeaseExpiry.postpone}. */
+  postpone(id: LeaseId, delayMs: number): void {
+    this.#expiry.postpone(this.#getOrThrow(id), delayMs);
+  }
+
   /** See {@link LeaseExpiry.takeCheckpoints}. */
   takeCheckpoints(max: number, includesInherited = false): Checkpoint[] {
     return this.#expiry.takeCheckpoints(this.#leases, max, includesInherited);

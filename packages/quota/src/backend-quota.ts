@@ -63,6 +63,8 @@ export abstract class SpaceLimit {
   abstract get quotaBytes(): number;
   /** Whether the limit currently comes from the disk's free space, instead of from the quota. */
   abstract get isDiskBound(): boolean;
+  /** The disk's limit for the status, if it applies. It is one byte if not even an emptied store could write. */
+  abstract get diskLimitBytes(): number | undefined;
 
   /**
    * Returns whether a request of `cost` bytes fits, given `sizeBytes` used and staged. Zero-cost
@@ -111,6 +113,7 @@ export class Quota extends SpaceLimit {
   /** The effective quota, or 0 if it is disabled. */
   readonly limitBytes: number;
   readonly isDiskBound = false;
+  readonly diskLimitBytes: undefined = undefined;
 
   /** Logs the limit, with a warning if it is disabled or above the recommended maximum. */
   constructor({ limitBytes, logger, meter }: QuotaOptions) {
@@ -160,6 +163,12 @@ export class QuotaOnDisk extends SpaceLimit {
     const { limitBytes, usage } = this.#disk.budget;
     const { quotaBytes } = this;
     return (quotaBytes === 0 || limitBytes < quotaBytes) && usage.fileBytes >= diskFraction * limitBytes;
+  }
+
+  get diskLimitBytes(): number | undefined {
+    if (!this.isDiskBound) return undefined;
+    const { canShrinkToFit, limitBytes } = this.#disk.budget;
+    return canShrinkToFit ? limitBytes : 1;
   }
 }
 

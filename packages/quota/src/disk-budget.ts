@@ -6,10 +6,8 @@
 const mebibyte = 1024 ** 2;
 /** The reserve per key, which covers the tombstone of a key of typical length. */
 const reservePerKeyBytes = 80;
-/** Limits as fractions of the capacity. */
+/** The largest reserve, as a fraction of the capacity. */
 const reserveFractionMax = 0.25;
-const workingFraction = 0.125;
-const workingBytesMax = 64 * mebibyte;
 /** The WAL holds a closed, an active and a preallocated segment. */
 const workingSegments = 3;
 /** The fraction of the working space that large deletes and a growing file must leave. */
@@ -50,6 +48,8 @@ export interface DiskBudget {
   readonly usage: DiskUsage;
   /** The bytes in use at which the disk counts as full. */
   readonly limitBytes: number;
+  /** Whether deleting keys can bring the store below that limit. Without the floor, the limit falls with the store. */
+  readonly canShrinkToFit: boolean;
   /** The largest cost of one write. */
   readonly writeBytesMax: number;
   /** The cost of the writes in flight, above which further writes wait. */
@@ -102,7 +102,8 @@ export function diskBudgetOf(usage: DiskUsage, previous?: DiskBudget): DiskBudge
   const { floorBytes, reserveBytes, workingBytes } = reserves;
   const usableBytes = previous && usableBytesOf(usage, reserves, previous);
   // Free pages are of no use to the WAL.
-  const storeBytes = freeBytes + copyBytes > floorBytes ? (usableBytes ?? fileBytes) : inUseBytes;
+  const hasFloor = freeBytes + copyBytes > floorBytes;
+  const storeBytes = hasFloor ? (usableBytes ?? fileBytes) : inUseBytes;
   const limitBytes = Math.max(Math.floor(storeBytes + freeBytes + copyBytes - reserveBytes), 1);
   const aboveFloorBytes = freeBytes - floorBytes;
   // Small rows can use any free page that no view holds.
@@ -117,6 +118,7 @@ export function diskBudgetOf(usage: DiskUsage, previous?: DiskBudget): DiskBudge
   return {
     usage,
     limitBytes,
+    canShrinkToFit: hasFloor,
     writeBytesMax: Math.min(aboveFloorBytes, Math.max(aboveFloorBytes, reusableBytes) / singleWriteFactor),
     inFlightBytesMax: Math.max(Math.min(belowLimitBytes, aboveFloorBytes), 0) / 2 / amplification,
     deleteBytesMax: (tombstoneBytes) =>
@@ -137,11 +139,7 @@ export function diskBudgetOf(usage: DiskUsage, previous?: DiskBudget): DiskBudge
 function reservesOf({ copyBytes, fileBytes, freeBytes, keyCount, segmentBytes }: DiskUsage): Reserves {
   const capacityBytes = freeBytes + copyBytes + fileBytes;
   const floorBytes = segmentBytes + mebibyte;
-  const workingBytes = Math.max(
-    Math.min(workingFraction * capacityBytes, workingBytesMax),
-    Math.min(workingSegments * segmentBytes + mebibyte, capacityBytes / 2),
-    floorBytes,
-  );
+  const workingBytes = Math.max(Math.min(workingSegments * segmentBytes + mebibyte, capacityBytes / 2), floorBytes);
   const wantedBytes = Math.min(workingBytes + reservePerKeyBytes * keyCount, reserveFractionMax * capacityBytes);
   return { reserveBytes: Math.max(wantedBytes, workingBytes), workingBytes, floorBytes };
 }

@@ -174,3 +174,18 @@ test('a lower quota still raises the alarm, and is what the status reports', asy
     expect([scenario.isAlarmed, scenario.host.running!.maintenance.status().dbSizeQuota]).toEqual([true, 4e6]);
   });
 });
+
+test("another program's files cost no history, and the status says that deleting keys cannot help", async () => {
+  const scenario = new Scenario(1, { embedded: 'standalone' });
+  const { cluster, host } = scenario;
+  await scenario.run(async () => {
+    await scenario.fill(120);
+    await scenario.fill(6, 'key');
+    await cluster.scheduler.sleep(500);
+    host.capacityBytes = host.running!.state.backend.sizeBytes() + 1.1 * mebibyte;
+    await cluster.scheduler.sleep(1_200);
+    expect(await scenario.put()).toBe('noSpace');
+    const { maintenance, state } = host.running!;
+    expect([state.store.compactRevision, maintenance.status().dbSizeDiskLimit]).toEqual([-1, 1]);
+  });
+});

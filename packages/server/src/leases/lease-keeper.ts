@@ -25,6 +25,7 @@ import type { Proposals } from '../consensus/proposals.ts';
 import { caughtUp } from '../consensus/read-index.ts';
 import type { LeaseQuery } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
+import type { DiskLimit } from '../state/disk-limit.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { type RenewalRequest, Renewals } from './renewals.ts';
 import { Revocations } from './revocations.ts';
@@ -36,6 +37,8 @@ export interface LeaseKeeperOptions {
   readonly access: Pick<Access, 'callerOf'>;
   /** Returns the state machine, or undefined while it is unavailable. */
   readonly state: () => StateMachine | undefined;
+  /** Undefined if the disk's free space does not limit the store. */
+  readonly disk: Pick<DiskLimit, 'delaysExpiry' | 'reserveExpiry'> | undefined;
   readonly audit: Pick<AuditLog, 'expired'> | undefined;
 }
 
@@ -85,6 +88,7 @@ export class LeaseKeeper {
       reads,
       timeoutMs: requestTimeoutMs(config),
       primary,
+      disk: options.disk,
       term: () => this.#term,
       propose: (id, done) => this.#revoke(id, done),
     });
@@ -189,16 +193,20 @@ export class LeaseKeeper {
   }
 
   #revoke(id: LeaseId, done: () => void): boolean {
-    const { audit, state } = this.#options;
+    const { audit, disk, state } = this.#options;
     const keys = audit === undefined ? [] : (state()?.leases.attachedTo(id) ?? []);
     const leaseRevoke = LeaseRevokeRequest.create({ id });
-    return this.#propose(InternalRaftRequest.create({ leaseRevoke }), (outcome) => {
+    const release = disk?.reserveExpiry(state()!.leases.totalsOf(id));
+    const isProposed = this.#propose(InternalRaftRequest.create({ leaseRevoke }), (outcome) => {
+      release?.(outcome instanceof KvError);
       if (!(outcome instanceof KvError)) {
         this.#expired.add();
         audit?.expired(id, keys, outcome.revision);
       }
       done();
     });
+    if (!isProposed) release?.(false);
+    return isProposed;
   }
 
   /** Proposes one checkpoint entry at a time. Leases that do not fit go into the next one. */

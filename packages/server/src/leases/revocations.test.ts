@@ -3,7 +3,7 @@ import { type LeaseId, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Lessor } from '@quorate/lease';
 import { KvError } from '@quorate/proto';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { ReadDone } from '../consensus/read-index.ts';
 import { Revocations } from './revocations.ts';
 
@@ -20,6 +20,7 @@ async function setUp(count: number, appliedAfterMs: number) {
   const cluster = { term: 1, confirm: (done: ReadDone) => clock.soon(() => done(undefined)), rejects: false };
   const proposed: { readonly id: LeaseId; readonly atMs: number }[] = [];
   const startedMs = clock.nowMs();
+  const disk = { keysMax: Number.POSITIVE_INFINITY };
   const revocations = new Revocations({
     clock,
     reads: { confirm: (done) => cluster.confirm(done) },
@@ -34,9 +35,10 @@ async function setUp(count: number, appliedAfterMs: number) {
       });
       return true;
     },
+    disk: { delaysExpiry: ({ keyCount }) => keyCount > disk.keysMax },
     timeoutMs: 7_000,
   });
-  return { clock, lessor, cluster, proposed, revocations };
+  return { clock, lessor, cluster, disk, proposed, revocations };
 }
 
 test('revokes 20,000 leases within 3 s on an idle cluster', async () => {
@@ -99,4 +101,18 @@ test('revokes nothing after stop, even when a round in flight is applied', async
   revocations.stop();
   clock.advance(1_000);
   expect([proposed.length, clock.timerCount]).toEqual([500, 0]);
+});
+
+test('leaves a lease whose tombstones do not fit for a later round, and continues with the others', async () => {
+  const { clock, lessor, disk, proposed, revocations } = await setUp(3, 4);
+  vi.spyOn(lessor, 'totalsOf').mockImplementation((id) => ({ keyCount: id === 1n ? 1_000 : 1, keyBytes: 0 }));
+  disk.keysMax = 1;
+  revocations.start();
+  clock.advance(400);
+  expect(lessor.list()).toEqual([1n]);
+  disk.keysMax = 1_000;
+  clock.advance(200);
+  revocations.start();
+  clock.advance(10);
+  expect([lessor.size, proposed.length]).toEqual([0, 3]);
 });

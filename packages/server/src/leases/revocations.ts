@@ -10,6 +10,7 @@
 import type { Clock, LeaseId, Timer } from '@quorate/base';
 import type { Lessor } from '@quorate/lease';
 import type { ReadIndex } from '../consensus/read-index.ts';
+import type { DiskLimit } from '../state/disk-limit.ts';
 
 export interface RevocationsOptions {
   readonly clock: Clock;
@@ -23,6 +24,8 @@ export interface RevocationsOptions {
    * failed. Returns false if the proposal is rejected immediately.
    */
   readonly propose: (id: LeaseId, done: () => void) => boolean;
+  /** Undefined if the disk's free space does not limit the store. */
+  readonly disk?: Pick<DiskLimit, 'delaysExpiry'> | undefined;
   /** Time in milliseconds after which an unapplied revocation is proposed again. */
   readonly timeoutMs: number;
 }
@@ -66,7 +69,7 @@ export class Revocations {
   }
 
   #propose(lessor: Lessor): void {
-    const { clock, propose, timeoutMs } = this.#options;
+    const { clock, disk, propose, timeoutMs } = this.#options;
     const begunMs = clock.nowMs();
     this.#confirmAfter(roundMsMax);
     let inFlight = 0;
@@ -77,8 +80,9 @@ export class Revocations {
       if ((1 + pauseFactor) * tookMs < roundMsMax) this.#confirmAfter(pauseFactor * tookMs);
     };
     for (const id of lessor.takeDue(roundLeases, timeoutMs)) {
-      if (!propose(id, done)) return;
-      inFlight++;
+      if (disk?.delaysExpiry(lessor.totalsOf(id), roundLeases) === true) lessor.postpone(id, roundMsMax);
+      else if (propose(id, done)) inFlight++;
+      else return;
     }
   }
 

@@ -106,7 +106,7 @@ export class MaintenanceServer {
       // The storage version follows the cluster version through upgrades and downgrades.
       storageVersion: members.clusterVersion ?? storageVersion,
       dbSizeQuota: this.#quota.quotaBytes,
-      dbSizeDiskLimit: this.#quota.isDiskBound ? this.#quota.limitBytes : undefined,
+      dbSizeDiskLimit: this.#quota.diskLimitBytes,
       dbSizeLive: this.#quota.liveBytes(backend.sizeInUseBytes(), {
         historyBytes: store.historyBytes,
         isFreeingSpace: store.isCompacting || autoDefragmenter.isBusy,

@@ -1,7 +1,7 @@
 import { ManualClock } from '@quorate/base/testing';
 import { op } from '@quorate/client';
 import { DeleteRangeRequest, InternalRaftRequest, RequestOp, TxnRequest } from '@quorate/proto';
-import { beforeEach, expect, test, vi } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { DiskLimit, type DiskLimitOptions } from './disk-limit.ts';
 
 const MiB = 1024 ** 2;
@@ -10,6 +10,7 @@ const anyPut = InternalRaftRequest.create();
 let sizes: { free: number; file: number; inUse: number; copy: number };
 let keyCount: number;
 let hasOpenViews: boolean;
+let isCompacting: boolean;
 let commits: Record<'commitDurably' | 'untilDurable', () => Promise<number>>;
 let log: { appliedIndex: number; lastIndex: number };
 let disk: DiskLimit;
@@ -17,6 +18,7 @@ let disk: DiskLimit;
 beforeEach(() => {
   [sizes, keyCount, hasOpenViews] = [{ free: 1_000, file: 0, inUse: 0, copy: 0 }, 0, false];
   commits = { commitDurably: async () => 0, untilDurable: async () => 0 };
+  isCompacting = false;
   log = { appliedIndex: 10, lastIndex: 11 };
   const visitSizes = (_key: string, _end: string, visit: (keyBytes: number) => void): void => {
     for (let i = 0; i < keyCount; i++) visit(20);
@@ -29,7 +31,7 @@ beforeEach(() => {
       hasOpenViews,
     },
     commits,
-    store: { keyCount, read: () => ({ sizes: visitSizes }) },
+    store: { keyCount, isCompacting, read: () => ({ sizes: visitSizes }) },
   });
   disk = new DiskLimit({
     clock: new ManualClock(),
@@ -53,7 +55,7 @@ test('the limit stays the same while the file grows, frees pages or is copied', 
     await limitWith({ free: 600, file: 400, inUse: 400 }),
     await limitWith({ inUse: 100 }),
     await limitWith({ free: 550, copy: 50 }),
-  ]).toEqual([936, 936, 936, 936]);
+  ]).toEqual([987, 987, 987, 987]);
 });
 
 test.each([
@@ -74,13 +76,13 @@ test('free pages admit no write once the WAL has no space', async () => {
 });
 
 test('small writes in flight are no backlog above the limit, so that deletes share commits', async () => {
-  await limitWith({ free: 40, file: 960, inUse: 960 });
+  await limitWith({ free: 10, file: 990, inUse: 990 });
   disk.reserve(anyPut, 10_000);
   expect([disk.admits(anyPut, 300), disk.isBacklogged]).toEqual([false, false]);
 });
 
 test('writes stay in flight until a measurement follows their response', async () => {
-  await limitWith({ free: 100, file: 900, inUse: 900 });
+  await limitWith({ free: 49, file: 900, inUse: 900 });
   const release = disk.reserve(anyPut, 7 * MiB)!;
   await disk.measure();
   expect(disk.isBacklogged).toBe(true);
@@ -94,7 +96,7 @@ test.each([
   ['applied', { appliedIndex: 11, lastIndex: 20 }],
   ['overwritten', { appliedIndex: 10, lastIndex: 10 }],
 ])('a write that timed out stays in flight until its entry is %s', async (_outcome, later) => {
-  await limitWith({ free: 100, file: 900, inUse: 900 });
+  await limitWith({ free: 49, file: 900, inUse: 900 });
   disk.reserve(anyPut, 7 * MiB)!(true);
   const isBacklogged = async (): Promise<boolean> => {
     disk.check();
@@ -107,10 +109,10 @@ test.each([
 });
 
 test('free pages stop counting when the file grows despite them, until more are freed', async () => {
-  await limitWith({ free: 64, file: 936, inUse: 500 });
-  expect(await limitWith({ free: 40, file: 960, inUse: 524 })).toBe(500);
-  expect(await limitWith({ inUse: 520 })).toBe(500);
-  expect(await limitWith({ inUse: 400 })).toBe(936);
+  await limitWith({ free: 13, file: 987, inUse: 500 });
+  expect(await limitWith({ free: 8, file: 992, inUse: 505 })).toBe(500);
+  expect(await limitWith({ inUse: 501 })).toBe(500);
+  expect(await limitWith({ inUse: 400 })).toBe(987);
 });
 
 test('free pages stop counting as soon as the file enters the working space', async () => {
@@ -138,7 +140,7 @@ test('a compaction leaves the floor and the next WAL segment free', async () => 
 });
 
 test.each(['backlog', 'confirmation'])('a %s does not wait for the commit interval', async (cause) => {
-  await limitWith({ free: 100, file: 900, inUse: 900 });
+  await limitWith({ free: 49, file: 900, inUse: 900 });
   const commit = new Promise<number>(() => {});
   commits.untilDurable = () => commit;
   commits.commitDurably = vi.fn(() => commit);
@@ -153,9 +155,9 @@ test.each(['backlog', 'confirmation'])('a %s does not wait for the commit interv
 
 test('growth under an open view says nothing about the free pages', async () => {
   hasOpenViews = true;
-  await limitWith({ free: 64, file: 936, inUse: 500 });
+  await limitWith({ free: 13, file: 987, inUse: 500 });
   hasOpenViews = false;
-  expect(await limitWith({ free: 40, file: 960 })).toBe(936);
+  expect(await limitWith({ free: 8, file: 992 })).toBe(987);
 });
 
 test('a full store admits deletes, unless their tombstones would fill the disk', async () => {
@@ -175,7 +177,7 @@ test('a full store admits deletes, unless their tombstones would fill the disk',
 });
 
 test('compactions and the WAL shrink with the free space', async () => {
-  await limitWith({ free: 40, file: 900, inUse: 900 });
+  await limitWith({ free: 17, file: 900, inUse: 900 });
   expect(disk.budget.compactionRowsMax).toBe(256);
   await limitWith({ free: 8 });
   expect([disk.budget.compactionRowsMax, disk.budget.logWindowBytesMax, disk.budget.canCompact]).toEqual([
@@ -185,4 +187,54 @@ test('compactions and the WAL shrink with the free space', async () => {
   ]);
   await limitWith({ free: 0 });
   expect(disk.budget.canCompact).toBe(false);
+});
+
+test('a large store accepts small writes with tens of MiB free', async () => {
+  expect([await limitWith({ free: 36, file: 900, inUse: 900 }), disk.admits(anyPut, 300)]).toEqual([923, true]);
+});
+
+test('zero free bytes mean a full disk only after it has reported another value', async () => {
+  const admitsWith = async (free: number): Promise<boolean> => {
+    await limitWith({ free });
+    return disk.admits(anyPut, 300);
+  };
+  const admitted = [];
+  for (const free of [0, 0, 100, 0, 0]) admitted.push(await admitsWith(free));
+  expect(admitted).toEqual([true, true, true, false, false]);
+});
+
+describe('the expiry of a lease', () => {
+  const keys = (count: number) => ({ keyCount: count, keyBytes: 20 * count });
+  /** Returns whether a lock's lease, one of 1,000 keys and one of a million have to wait. */
+  const delayed = (): boolean[] => [1, 1_000, 1e6].map((count) => disk.delaysExpiry(keys(count), 500));
+
+  test('waits behind tombstones in flight that use up the budget, except for a lock', async () => {
+    await limitWith({ free: 13, file: 80, inUse: 80 });
+    expect(delayed()).toEqual([false, false, false]);
+    const release = disk.reserveExpiry(keys(60_000))!;
+    expect(delayed()).toEqual([false, true, true]);
+    release(false);
+    await disk.measure();
+    expect(delayed()).toEqual([false, false, false]);
+  });
+
+  test('waits for a running compaction only if it does not fit', async () => {
+    isCompacting = true;
+    await limitWith({ free: 13, file: 80, inUse: 80 });
+    expect(delayed()).toEqual([false, false, true]);
+    await limitWith({ free: 9 });
+    expect(delayed()).toEqual([false, true, true]);
+  });
+
+  test('is not starved by a steady flow of small writes', async () => {
+    await limitWith({ free: 40, file: 80, inUse: 80 });
+    disk.reserve(anyPut, 10_000);
+    expect(delayed()).toEqual([false, false, false]);
+  });
+
+  test('is neither counted nor delayed on a large disk', async () => {
+    isCompacting = true;
+    await limitWith({ file: 80, inUse: 80 });
+    expect([disk.reserveExpiry(keys(1e6)), ...delayed()]).toEqual([undefined, false, false, false]);
+  });
 });

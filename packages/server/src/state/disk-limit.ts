@@ -6,7 +6,7 @@ import type { Clock, FullDiskRetry, Problem } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import { type DiskBudget, diskBudgetOf, unlimitedDiskBudget } from '@quorate/quota';
 import type { StateMachine } from './state-machine.ts';
-import { tombstoneBytesOf } from './tombstone-bytes.ts';
+import { type KeyTotals, tombstoneBytesOf, tombstoneBytesOfKeys } from './tombstone-bytes.ts';
 
 export interface DiskLimitOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
@@ -18,6 +18,8 @@ export interface DiskLimitOptions {
   readonly state: () => Pick<StateMachine, 'backend' | 'commits' | 'store'> | undefined;
   readonly log: () => { readonly appliedIndex: number; readonly lastIndex: number };
 }
+
+type Release = (hasFailed: boolean) => void;
 
 const idleIntervalMs = 1_000;
 /** How long a full disk stays an active problem after a rejection. */
@@ -70,8 +72,29 @@ export class DiskLimit {
   }
 
   /** Counts an admitted write as in flight. Returns the function to call, once, on its response or error. */
-  reserve(request: InternalRaftRequest, cost: number): ((hasFailed: boolean) => void) | undefined {
-    const bytes = cost + this.#tombstoneBytesOf(request);
+  reserve(request: InternalRaftRequest, cost: number): Release | undefined {
+    return this.#reserve(cost + this.#tombstoneBytesOf(request));
+  }
+
+  /**
+   * Whether the expiry of a lease has to wait, because its tombstones do not fit. It cannot be rejected, so
+   * it waits only for what can change that: the measurement of a backlog, or a compaction. It counts as a
+   * small delete, which may use the floor, only if a whole round of `roundLeases` such leases would.
+   */
+  delaysExpiry(keys: KeyTotals, roundLeases: number): boolean {
+    const { canCompact, deleteBytesMax, fitsAnyDelete } = this.#budget;
+    const bytes = tombstoneBytesOfKeys(keys);
+    if (bytes === 0 || fitsAnyDelete || !canCompact) return false;
+    if (bytes + this.#inFlightBytes <= deleteBytesMax(roundLeases * bytes)) return false;
+    return this.isBacklogged || this.#options.state()?.store.isCompacting === true;
+  }
+
+  /** Counts the expiry of a lease as in flight, like {@link reserve}. */
+  reserveExpiry(keys: KeyTotals): Release | undefined {
+    return this.#reserve(this.#budget.fitsAnyDelete ? 0 : tombstoneBytesOfKeys(keys));
+  }
+
+  #reserve(bytes: number): Release | undefined {
     if (bytes === 0) return undefined;
     this.#inFlightBytes += bytes;
     return (hasFailed) => {
@@ -163,7 +186,10 @@ export class DiskLimit {
     const hasViews = backend?.hasOpenViews === true;
     const keyCount = store?.keyCount ?? 0;
     // A file system that cannot report its free space must not fail writes.
-    const freeBytes = await measureFreeBytes().catch(() => Number.POSITIVE_INFINITY);
+    const reportedBytes = await measureFreeBytes().catch(() => Number.POSITIVE_INFINITY);
+    // Some always report zero. Startup has just written to the disk, so zero is credible only after another value.
+    const freeBytes =
+      reportedBytes === 0 && !Number.isFinite(this.#budget.usage.freeBytes) ? Number.POSITIVE_INFINITY : reportedBytes;
     const inUseBytes = this.#inUseBytes;
     this.#measuredMs = clock.nowMs();
     this.#appliedBytes -= appliedBytes;

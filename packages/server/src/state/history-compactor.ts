@@ -127,7 +127,9 @@ export class HistoryCompactor {
     const { config, disk, live, quota } = this.#options;
     // A write that exceeds the free disk space fits only into free pages of several times its size.
     if (disk !== undefined && cost > disk.budget.writeBytesMax && history.sizeBytes < pageGainMax * cost) return false;
-    const deficitBytes = Math.max(live.state.backend.sizeInUseBytes() - quota.limitBytes, 0) + cost;
+    // Without the floor, only a store that is mostly history can gain space for a write, by shrinking its file.
+    const limitBytes = cost > 0 && disk?.budget.canShrinkToFit === false ? 0 : quota.limitBytes;
+    const deficitBytes = Math.max(live.state.backend.sizeInUseBytes() - limitBytes, 0) + cost;
     if (config.embedded === 'standalone') return pageGainMax * history.sizeBytes > deficitBytes;
     return this.#isWorthCompacting(history) && history.sizeBytes > deficitBytes;
   }

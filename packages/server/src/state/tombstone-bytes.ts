@@ -3,6 +3,12 @@ import { keyFromBytes } from '@quorate/base';
 import type { Store } from '@quorate/mvcc';
 import type { DeleteRangeRequest, InternalRaftRequest, RequestOp, TxnRequest } from '@quorate/proto';
 
+/** The number of some keys, and the sum of their lengths. */
+export interface KeyTotals {
+  readonly keyCount: number;
+  readonly keyBytes: number;
+}
+
 /** The size of a tombstone beyond its key. */
 const overheadBytes = 44;
 
@@ -10,6 +16,10 @@ const overheadBytes = 44;
 export function tombstoneBytesOf({ deleteRange, txn }: InternalRaftRequest, store: Pick<Store, 'read'>): number {
   if (txn !== undefined) return txnBytes(txn, store);
   return deleteRange === undefined ? 0 : rangeBytes(deleteRange, store);
+}
+
+export function tombstoneBytesOfKeys({ keyCount, keyBytes }: KeyTotals): number {
+  return keyCount * overheadBytes + keyBytes;
 }
 
 function txnBytes({ success, failure }: TxnRequest, store: Pick<Store, 'read'>): number {
