@@ -8,7 +8,6 @@ export { type KeyGroup, type RestoredKeys, restoreKeys } from './continuous/rest
 export { openState, type SelectedState, type StateSelector, selectSeries } from './continuous/select-state.ts';
 export type { SourceCluster } from './continuous/source-cluster.ts';
 export type { StateAt } from './continuous/state-at.ts';
-export { isDiskFull } from './continuous/take-full.ts';
 export { type BackupReport, verifyBackup } from './continuous/verify.ts';
 export { snapshotPieces, writeSnapshot } from './continuous/write-snapshot.ts';
 export { type ImportClusterOptions, type ImportedCluster, importCluster } from './import/import-cluster.ts';

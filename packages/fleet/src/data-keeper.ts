@@ -3,7 +3,7 @@
  * store is rebuilt from the log, or the data is quarantined until a quorum releases it. Released
  * data is deleted or set aside.
  */
-import type { ClusterId, Logger } from '@quorate/base';
+import type { ClusterId, DiskRetry, Logger } from '@quorate/base';
 import { type FormationConfig, ownUrlsOf, recoverSeat, type SeatRecord } from '@quorate/formation';
 import type { PeerSeatResponse } from '@quorate/proto';
 import {
@@ -59,7 +59,11 @@ export class DataKeeper {
   }
 
   /** Deals with the data of a member that has stopped. Resolves with undefined if the data stays as it is. */
-  async retire(runtime: Runtime, member: Member | undefined): Promise<'retired' | 'rebuilding' | undefined> {
+  async retire(
+    runtime: Runtime,
+    member: Member | undefined,
+    retry: DiskRetry,
+  ): Promise<'retired' | 'rebuilding' | undefined> {
     const { config, logger, notices } = this.#options;
     const { phase } = this.#owner.state;
     if (phase.at !== 'retiring') return undefined;
@@ -69,7 +73,7 @@ export class DataKeeper {
     const { clusterId, epoch, members: knownMembers } = state.cluster;
     const peerUrls = isOpen ? ownUrlsOf(config) : undefined;
     const disposal = disposalOf(member, release, (state.phase as typeof phase).fault?.kind);
-    const directory = await retire(runtime, disposal, { clusterId, epoch, knownMembers, peerUrls });
+    const directory = await retire(runtime, disposal, { clusterId, epoch, knownMembers, peerUrls }, retry);
     if (directory === undefined) logger.info('gave up the seat, and deleted data that the leader has');
     else notices.warn('gave up the seat, and set the data aside', { directory, advice: setAsideAdvice });
     return 'retired';

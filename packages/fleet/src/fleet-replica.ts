@@ -9,12 +9,16 @@
 import {
   backoffDelayMs,
   Deferred,
+  type DiskRetry,
+  FullDiskRetry,
+  isDiskFull,
   type Logger,
   type Meter,
   noMember,
   type Random,
   type Timer,
   unlessAborted,
+  withDiskRetry,
   withSignal,
 } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
@@ -145,6 +149,8 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
   readonly #seat: SeatRecorder;
   readonly #replacements: ReplacementTracker;
   readonly #closed = new AbortController();
+  /** Retries the startups and retirements of an open replica, whose application must outlive a full disk. */
+  readonly #retry: FullDiskRetry;
   #state: ReplicaState = initialState;
   /** Stops the current member, or its startup. */
   #stopMember = new AbortController();
@@ -178,6 +184,7 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
   private constructor(options: FleetReplicaOptions) {
     const { clock, random, openChannel } = options;
     this.#options = options;
+    this.#retry = new FullDiskRetry(clock);
     this.channel = new OrderedChannel(clock);
     this.#local = new MovableChannel(clock);
     this.#remote = new VoterChannel(openChannel, random, clock);
@@ -255,6 +262,7 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
   async close(): Promise<void> {
     this.#closed.abort(closedError());
     this.#stopMember.abort(closedError());
+    this.#retry.stop();
     this.#healingTimer?.cancel();
     this.#wakeup.resolve();
     this.#departure.abort(closedError());
@@ -269,6 +277,7 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
   }
 
   #fail(error: unknown): void {
+    if (this.#closed.signal.aborted && isDiskFull(error)) return;
     if (this.#opening.isOpen) this.#options.onFatal(error);
     else this.#opening.fail(error);
   }
@@ -306,6 +315,19 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
     this.#healingTimer = this.#options.clock.after(quarantineTimeoutMs, () => this.#fail(unhealedError(fault)));
   }
 
+  readonly #retryOnceOpen: DiskRetry = {
+    after: (error, attempt) => {
+      if (!this.isOpen || !isDiskFull(error)) return Promise.reject(error);
+      this.#options.notices.warn(
+        'the disk is full, so this replica cannot take or give up a seat until there is space',
+        {
+          reason: String(error),
+        },
+      );
+      return this.#retry.after(error, attempt);
+    },
+  };
+
   async #runMembers(): Promise<void> {
     while (!this.#closed.signal.aborted) {
       this.#stopMember = new AbortController();
@@ -314,7 +336,7 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
       } finally {
         await this.#seat.settled();
       }
-      const type = await this.#data.retire(this.#runtime, this.#member);
+      const type = await this.#data.retire(this.#runtime, this.#member, this.#retryOnceOpen);
       if (type !== undefined) this.#dispatch({ type });
       if (type === 'retired') this.#departure.hasNoSeat();
       this.#member = undefined;
@@ -327,7 +349,10 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
     const stopped = new Promise((resolve) => stop.addEventListener('abort', resolve));
     let published: Replica;
     try {
-      published = await this.#startMember(context);
+      published = await withDiskRetry(this.#retryOnceOpen, async () => {
+        stop.throwIfAborted();
+        return this.#startMember(context);
+      });
     } catch (error) {
       if (error === stop.reason) return;
       if (error instanceof YieldedError) await this.#seat.markYielded(this.#runtime.disk, error);

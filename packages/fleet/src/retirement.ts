@@ -6,7 +6,7 @@
  * The decision is first recorded in the discovery file, so that the next startup finishes the job
  * after a crash, instead of finding a partial log.
  */
-import { type Disk, joinPath, randomId } from '@quorate/base';
+import { type Disk, type DiskRetry, joinPath, noDiskRetry, randomId, withDiskRetry } from '@quorate/base';
 import { type DiscoveryRecord, readDiscoveryFile, removeSeatFile, writeDiscoveryFile } from '@quorate/formation';
 import type { PeerSeatResponse } from '@quorate/proto';
 import {
@@ -69,11 +69,13 @@ export async function retire(
   runtime: Runtime,
   disposal: Disposal,
   cluster: Pick<DiscoveryRecord, 'clusterId' | 'peerUrls' | 'knownMembers' | 'epoch'>,
+  retry: DiskRetry = noDiskRetry,
 ): Promise<string | undefined> {
   const keptIn = disposal === 'delete' ? undefined : await unusedPath(runtime, disposal);
   const retiredData = disposal === 'delete' ? 'delete' : 'keep';
-  await writeDiscoveryFile(runtime.disk, { ...cluster, retiredData, keptIn, incarnation: randomId(runtime.random) });
-  await finishRetirement(runtime);
+  const record = { ...cluster, retiredData, keptIn, incarnation: randomId(runtime.random) } as const;
+  await withDiskRetry(retry, () => writeDiscoveryFile(runtime.disk, record));
+  await withDiskRetry(retry, () => finishRetirement(runtime));
   return keptIn;
 }
 

@@ -16,6 +16,8 @@ export class SeatRecorder {
   #last: SeatRecord | undefined;
   #writing: Promise<void> | undefined;
   #hasYielded = false;
+  /** Whether the last write failed, so that the next update repeats it. */
+  #hasFailed = false;
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -27,8 +29,8 @@ export class SeatRecorder {
     // Only a list that has the member shows at which address it was written.
     if (!record.members.some(({ id }) => id === record.memberId)) return;
     const last = this.#last;
-    if (this.#writing !== undefined || (last?.incarnation === record.incarnation && isSameCluster(last, record)))
-      return;
+    const isWritten = !this.#hasFailed && last?.incarnation === record.incarnation && isSameCluster(last, record);
+    if (this.#writing !== undefined || isWritten) return;
     this.#last = record;
     this.#track(writeSeatFile(disk, record));
   }
@@ -58,8 +60,16 @@ export class SeatRecorder {
 
   #track(write: Promise<void>): void {
     this.#writing = write
-      // The member does not depend on the file, and reports a failing disk itself.
-      .catch((error: unknown) => this.#logger.warn('cannot write the seat file', { reason: String(error) }))
+      .then(
+        () => {
+          this.#hasFailed = false;
+        },
+        (error: unknown) => {
+          // The member does not depend on the file, and reports a failing disk itself.
+          if (!this.#hasFailed) this.#logger.warn('cannot write the seat file', { reason: String(error) });
+          this.#hasFailed = true;
+        },
+      )
       .finally(() => {
         this.#writing = undefined;
       });

@@ -61,7 +61,7 @@ import { ReadCacheHost, type ReadCacheHostOptions } from './services/read-cache-
 import { RecipeClient } from './services/recipe-client.ts';
 import { keyServices, type MemberServices } from './services/services.ts';
 import { markNewCluster, SessionServer } from './services/session-server.ts';
-import type { MemberData } from './start/bootstrap.ts';
+import { closingIfFull, type MemberData } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { AutoDefragmenter } from './state/auto-defragmenter.ts';
 import { DiskLimit, type DiskLimitOptions } from './state/disk-limit.ts';
@@ -157,7 +157,8 @@ export class Member implements MemberServices {
   /** Builds a member on open data, which it owns from now on. It does nothing until {@link start}. */
   static async create(config: MemberConfig, runtime: Runtime, data: MemberData): Promise<Member> {
     // Term 1 holds only the bootstrap configuration.
-    if (data.hardState.term === 1 && data.appliedIndex === 0) await markNewCluster(data.backend);
+    if (data.hardState.term === 1 && data.appliedIndex === 0)
+      await closingIfFull([data.backend, data.wal], () => markNewCluster(data.backend));
     const member = new Member(config, runtime, data);
     void data.walFailure.then((error) => member.#fail(error, runtime));
     return member;
@@ -345,8 +346,9 @@ export class Member implements MemberServices {
       await this.#run(data, automation);
     } catch (error) {
       if (!(error instanceof CorruptionError) && !this.#survives(error)) throw error;
+      this.#retry?.stop();
       // The state machine closes the store only if it has opened.
-      if (!this.#layers.live.isServing) await data.backend.close();
+      if (!this.#layers.live.isServing) await data.backend.close().catch(this.#ignoreFullDisk);
       await this.release();
       throw error;
     }
@@ -567,17 +569,18 @@ export class Member implements MemberServices {
     this.#leaseKeeper.stop();
     this.#admission.stop();
     this.#retry?.stop();
-    // As in a crash, what a full disk prevents is either unacknowledged, or replayed from the WAL.
-    const ignoreFullDisk = (error: unknown): void => {
-      if (!this.#survives(error)) throw error;
-    };
     await runtime.peers.stop();
-    await consensus.node.stop().catch(ignoreFullDisk);
+    await consensus.node.stop().catch(this.#ignoreFullDisk);
     await runtime.listThreads?.close();
     consensus.dropRetainedLog();
-    await live.close().catch(ignoreFullDisk);
-    await this.#wal.close().catch(ignoreFullDisk);
+    await live.close().catch(this.#ignoreFullDisk);
+    await this.#wal.close().catch(this.#ignoreFullDisk);
   }
+
+  /** As in a crash, what a full disk keeps from being written is either unacknowledged, or replayed from the WAL. */
+  readonly #ignoreFullDisk = (error: unknown): void => {
+    if (!this.#survives(error)) throw error;
+  };
 
   #survives(error: unknown): boolean {
     return this.#retry !== undefined && isDiskFull(error);

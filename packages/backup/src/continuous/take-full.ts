@@ -1,5 +1,5 @@
 /** Downloads a full backup from the cluster. */
-import type { Clock, ClusterId, Disk } from '@quorate/base';
+import { type Clock, type ClusterId, type Disk, isDiskFull } from '@quorate/base';
 import { receiveSnapshot } from '@quorate/client/internal';
 import { BackupError } from '../backup-error.ts';
 import { fullPartName, nameOf } from './file-names.ts';
@@ -47,11 +47,6 @@ export async function takeFull(options: TakeOptions): Promise<TakenFull> {
     }
   }
   throw failure;
-}
-
-export function isDiskFull(error: unknown): boolean {
-  const code = (error as NodeJS.ErrnoException | undefined)?.code;
-  return code === 'ENOSPC' || code === 'EDQUOT';
 }
 
 async function takeFrom(endpoint: string, options: TakeOptions): Promise<TakenFull> {

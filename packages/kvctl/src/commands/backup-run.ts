@@ -1,6 +1,6 @@
 /** `backup run`: keeps a backup directory up to date until it is stopped. */
 import type { RecorderEvent } from '@quorate/backup';
-import { unreachable } from '@quorate/base';
+import { isDiskFull, unreachable } from '@quorate/base';
 import { errorText } from '@quorate/client/internal';
 import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
@@ -38,7 +38,7 @@ Example:
     if (flags.fullEvery <= 0) throw new ExitError(Exit.badArgs, '--full-every must be more than 0');
     if (flags.keep < 0) throw new ExitError(Exit.badArgs, '--keep must not be negative');
     await withSession({ terminal, line, waits: !flags.once }, async ({ client }) => {
-      const { isDiskFull, record } = await import('@quorate/backup');
+      const { record } = await import('@quorate/backup');
       const { disk, release } = await lockDirectory(path, terminal);
       try {
         const revision = await untilInterrupted(terminal, (signal) =>

@@ -114,7 +114,11 @@ export function spaceProblem(
   const canShrink = freeBytes > copyBytes && storeBytes - storeInUseBytes > freeBytes;
   const facts = { path, free, freeBytes, sizeBytes, ...(canShrink && { run: defragment }) };
   if (freeBytes < reserveBytes) {
-    return { level: 'error', message: 'the disk is almost full: free up space, or this member will exit', facts };
+    return {
+      level: 'error',
+      message: 'the disk is almost full: free up space, or this member will stop writing',
+      facts,
+    };
   }
   if (freeBytes < Math.min(lowShare * sizeBytes, lowBytesMax)) {
     const isNotice = freeBytes < noticeBytesMax;

@@ -13,7 +13,7 @@
 
 import { MembershipStore, readConsistentIndex, release } from '@quorate/apply';
 import { assertKnownFileFormat, type Backend, type OpenScan } from '@quorate/backend';
-import { type ClusterId, CorruptionError, Deferred, formatId, type MemberId } from '@quorate/base';
+import { type ClusterId, CorruptionError, Deferred, formatId, isDiskFull, type MemberId } from '@quorate/base';
 import { IndexRestore, type SavedIndex } from '@quorate/mvcc';
 import {
   ConfChange,
@@ -159,12 +159,14 @@ export async function createData(
     initialMembers === undefined
       ? emptyLog
       : initialLog(initialMembers, initialMemberIds({ ...config, initialCluster: initialMembers }));
-  if (entries.length > 0) {
-    wal.append(hardState, entries);
-    await wal.sync();
-  }
-  runtime.crash.hit('bootstrapAfterWal');
-  const backend = await runtime.backends.open(storeName);
+  const backend = await closingIfFull([wal], async () => {
+    if (entries.length > 0) {
+      wal.append(hardState, entries);
+      await wal.sync();
+    }
+    runtime.crash.hit('bootstrapAfterWal');
+    return runtime.backends.open(storeName);
+  });
   runtime.crash.hit('bootstrapAfterBackend');
   runtime.logger.info('created a new member', { member: formatId(memberId), cluster: formatId(clusterId) });
   return {
@@ -179,6 +181,20 @@ export async function createData(
     created: true,
     walFailure,
   };
+}
+
+/** Runs a step of the startup, and closes `files` if the disk is full, because the process may then try again. */
+export async function closingIfFull<T>(files: readonly (Wal | Backend)[], step: () => Promise<T>): Promise<T> {
+  try {
+    return await step();
+  } catch (error) {
+    if (isDiskFull(error)) await closeAll(files);
+    throw error;
+  }
+}
+
+async function closeAll(files: readonly (Wal | Backend)[]): Promise<void> {
+  await Promise.allSettled(files.map(async (file) => file.close()));
 }
 
 const emptyLog: { readonly entries: Entry[]; readonly hardState: HardState } = {
@@ -290,7 +306,8 @@ async function restartMember(restart: Restart): Promise<OpenFiles> {
   try {
     return await restartOn(store, found ?? allRows, restart);
   } catch (error) {
-    await store?.close();
+    // Closing throws if a received snapshot has already replaced the store, which must not hide `error`.
+    if (store !== undefined) await closeAll([store]);
     throw error;
   }
 }
@@ -360,13 +377,15 @@ async function restartOn(
     await wal.close();
     throw misfit;
   }
-  if (store === undefined) await forgetFormerStore(runtime);
-  if (isReplaced) {
-    runtime.logger.info('finishing the installation of a received snapshot', { index: received });
-    await store?.close();
-    await snapshotter.swap(received);
-  } else if (received !== undefined) await snapshotter.discardReceived();
-  const backend = isReplaced || store === undefined ? await runtime.backends.open(storeName) : store;
+  const backend = await closingIfFull([wal], async () => {
+    if (store === undefined) await forgetFormerStore(runtime);
+    if (isReplaced) {
+      runtime.logger.info('finishing the installation of a received snapshot', { index: received });
+      await store?.close();
+      await snapshotter.swap(received);
+    } else if (received !== undefined) await snapshotter.discardReceived();
+    return isReplaced || store === undefined ? runtime.backends.open(storeName) : store;
+  });
   const { index: appliedIndex, confState } = readConsistentIndex(backend);
   const proposal = await resumeBootstrap(config, wal, recovery);
   const before = { ...(proposal ?? recovery), appliedIndex, confState };

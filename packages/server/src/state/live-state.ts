@@ -182,7 +182,8 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
 
   async #open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
     const { config, disk, retry, runtime, identity } = this.#options;
-    if (retry !== undefined) backend.retryOnFullDisk(retry);
+    // After an in-place upgrade, the backend can be that of 0.15.0, which lacks the method.
+    if (retry !== undefined) backend.retryOnFullDisk?.(retry);
     const budget = runtime.memory?.budget;
     const { consensus, authListener, membersChanged } = this.#listeners;
     const { headers, proposals, rawNode } = consensus;
