@@ -149,3 +149,20 @@ test("both '' and '.' sync the root directory", async () => {
     }
   }
 });
+
+test('a later sync does not make the sectors durable that a failed one has discarded', async () => {
+  const seen = new Set<string>();
+  for (const seed of seeds) {
+    const disk = new MemoryDisk();
+    const file = await disk.create('a');
+    await file.writeAndSync(0, [Buffer.from('old')]);
+    await disk.syncDirectory('');
+    await file.write(0, Buffer.from('new'));
+    MemoryDisk.discardUnsynced(file, new SeededRandom(seed));
+    await file.sync();
+    const cached = disk.contents().get('a');
+    disk.crash(new SeededRandom(seed));
+    seen.add(`${cached} cached, ${disk.contents().get('a')} stored`);
+  }
+  expect([...seen].sort()).toEqual(['new cached, new stored', 'new cached, old stored', 'old cached, old stored']);
+});

@@ -144,6 +144,15 @@ export class MemoryDisk implements Disk {
     this.#renames.clear();
   }
 
+  /**
+   * Simulates what a failed sync of `file` leaves behind on Linux: its sectors count as clean, so a
+   * later sync skips them. Each one has been written, remains only in the cache, or is lost from that too.
+   */
+  static discardUnsynced(file: DiskFile, random: Random): void {
+    invariant(file instanceof MemoryFile, 'not a file of a MemoryDisk', { path: file.path });
+    file.discardUnsynced(random);
+  }
+
   /** Returns a copy of every file's current contents by path, for comparisons in tests. */
   contents(): Map<string, Buffer> {
     return new Map([...this.#names].map(([path, inode]) => [path, inode.cached.copy()]));
@@ -206,6 +215,18 @@ class MemoryFile implements DiskFile {
     }
     dirty.clear();
     return Promise.resolve();
+  }
+
+  discardUnsynced(random: Random): void {
+    const { cached, durable, dirty } = this.#inode;
+    for (const sector of dirty) {
+      const start = sector * sectorBytes;
+      const bytes = cached.view(start, start + sectorBytes);
+      const fate = random.below(3);
+      if (fate === 0 && start + bytes.length <= durable.sizeBytes) durable.set(start, bytes);
+      else if (fate === 1) durable.view(start, start + bytes.length).copy(bytes.fill(0));
+    }
+    dirty.clear();
   }
 
   truncate(sizeBytes: number): Promise<void> {

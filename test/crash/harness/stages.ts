@@ -19,6 +19,12 @@ export const stages: readonly Stage[] = [
     isDeterministic: true,
   },
   {
+    file: 'packages/wal/src/no-space-recovery.test.ts',
+    title: 'WAL, on a simulated disk that runs out of space at each operation in turn',
+    checks: 'writes resume when space returns, and no crash during or after the wait loses an acknowledged entry',
+    isDeterministic: true,
+  },
+  {
     file: 'packages/mvcc/src/model.test.ts',
     title: 'MVCC store, in memory',
     checks: 'the store returns to its last commit, and matches a model at every revision',
@@ -34,6 +40,12 @@ export const stages: readonly Stage[] = [
     file: 'packages/backend/src/crash.test.ts',
     title: 'lmdb store, in a real process',
     checks: 'every completed commit survives, and no partial commit does',
+    isDeterministic: false,
+  },
+  {
+    file: 'packages/backend/src/no-space-recovery.test.ts',
+    title: 'lmdb store, in a real process whose system calls fail with ENOSPC',
+    checks: 'the commit is written again in full, and a failed write of the meta page is final',
     isDeterministic: false,
   },
   {

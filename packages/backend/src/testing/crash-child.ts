@@ -2,10 +2,11 @@
  * A child process for crash tests. It opens the store in the given directory and commits batches
  * until it is killed or a commit fails, printing `begin N`, `done N` and `failed REASON`. With
  * `BACKEND_CRASH_AT=POINT:N`, it kills itself on the Nth hit of a crash point. With
- * `BACKEND_DEFRAGMENTS` set, it defragments continuously.
+ * `BACKEND_DEFRAGMENTS` set, it defragments continuously. With `BACKEND_RETRIES_UNTIL=N`, it
+ * waits for space as an embedded member does, and exits after batch N.
  */
 import { writeSync } from 'node:fs';
-import { type Clock, type CrashPoints, silentLogger, silentMeter } from '@quorate/base';
+import { type Clock, type CrashPoints, FullDiskRetry, silentLogger, silentMeter } from '@quorate/base';
 import type { Backend } from '../backend.ts';
 import { lmdbBackendFactory } from '../lmdb/lmdb-factory.ts';
 import { batchIn, stageBatch } from './batches.ts';
@@ -49,7 +50,9 @@ async function main(): Promise<void> {
   });
   const backend = await factory.open('db');
   if (process.env['BACKEND_DEFRAGMENTS'] !== undefined) void defragmentForEver(backend);
-  for (let batch = batchIn(backend) + 1; ; batch++) {
+  const lastBatch = Number(process.env['BACKEND_RETRIES_UNTIL'] ?? Number.POSITIVE_INFINITY);
+  if (Number.isFinite(lastBatch)) backend.retryOnFullDisk(new FullDiskRetry(clock));
+  for (let batch = batchIn(backend) + 1; batch <= lastBatch; batch++) {
     stageBatch(backend, batch);
     print(`begin ${batch}`);
     try {

@@ -3,7 +3,7 @@
  * power failure. As on a real disk, a write goes to the cache and is synced separately, so the
  * power can fail in between.
  */
-import { type Disk, type DiskFile, MemoryDisk } from '@quorate/base';
+import { type Disk, type DiskFile, MemoryDisk, type Random } from '@quorate/base';
 
 /** A disk operation. `bytes` is set for writes. */
 export interface Operation {
@@ -30,6 +30,18 @@ export class PowerFailure extends Error {
   constructor() {
     super('simulated power failure');
     this.name = 'PowerFailure';
+  }
+}
+
+/** ENOSPC, for {@link FaultDisk.before} to throw. A write then succeeds in part, and a sync discards dirty sectors. */
+export class NoSpace extends Error {
+  readonly code = 'ENOSPC';
+  /** Draws that partial effect. */
+  readonly random: Random;
+
+  constructor(random: Random) {
+    super('ENOSPC: no space left on device');
+    this.random = random;
   }
 }
 
@@ -159,7 +171,13 @@ class FaultFile implements DiskFile {
   }
 
   async write(position: number, bytes: Uint8Array): Promise<void> {
-    await this.#disk.ask({ kind: 'write', path: this.name, position, bytes: bytes.length });
+    try {
+      await this.#disk.ask({ kind: 'write', path: this.name, position, bytes: bytes.length });
+    } catch (error) {
+      if (error instanceof NoSpace)
+        await this.#file.write(position, bytes.subarray(0, error.random.below(bytes.length)));
+      throw error;
+    }
     await this.#file.write(position, bytes);
   }
 
@@ -169,7 +187,12 @@ class FaultFile implements DiskFile {
   }
 
   async sync(): Promise<void> {
-    await this.#disk.ask({ kind: 'sync', path: this.name });
+    try {
+      await this.#disk.ask({ kind: 'sync', path: this.name });
+    } catch (error) {
+      if (error instanceof NoSpace) MemoryDisk.discardUnsynced(this.#file, error.random);
+      throw error;
+    }
     await this.#file.sync();
   }
 
