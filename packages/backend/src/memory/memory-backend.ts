@@ -109,7 +109,7 @@ export class MemoryBackendFactory implements BackendFactory {
     }
     store.gapFraction = options.gapFraction ?? 0;
     const crash = options.crash ?? noCrashPoints;
-    const schedule: Schedule = options.schedule ?? ((_step, run) => void Promise.resolve().then(run));
+    const schedule: Schedule = options.schedule ?? ((_step, run) => void Promise.resolve(undefined).then(run));
     const engine = new MemoryEngine(store, crash, schedule);
     this.#open.set(name, engine);
     if (visitor !== undefined) visitAll(engine, visitor);

@@ -14,8 +14,8 @@ import type { MemoryStore, Rows } from './memory-store.ts';
 /** An asynchronous step of a commit: making the batch visible, or making it durable. */
 export type CommitStep = 'commit' | 'flush';
 
-/** Calls `run` when a commit step completes. */
-export type Schedule = (step: CommitStep, run: () => void) => void;
+/** Calls `run` when a commit step completes. With a `failure`, the step has no effect and rejects. */
+export type Schedule = (step: CommitStep, run: (failure?: Error) => void) => void;
 
 export class MemoryEngine implements Engine {
   readonly #store: MemoryStore;
@@ -89,9 +89,10 @@ export class MemoryEngine implements Engine {
    * itself.
    */
   #step(step: CommitStep, action: () => void, outcome: Deferred<void>): void {
-    this.#schedule(step, () => {
+    this.#schedule(step, (failure) => {
       if (!this.#alive) return;
       try {
+        if (failure !== undefined) throw failure;
         action();
       } catch (error) {
         if (this.#alive) outcome.reject(error);

@@ -14,7 +14,6 @@ import {
 } from '@quorate/quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import { chance, logUniform } from '../cluster/random.ts';
-import { isInjected } from '../cluster/sim-disk.ts';
 import { type AppOptions, nodeLikeClock, SimApp } from './sim-app.ts';
 import { appsOf } from './sim-apps.ts';
 import { type Link, simChannel } from './sim-connection.ts';
@@ -126,12 +125,17 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
   }
 
   /** Exits the process. Unless the error is expected, the run fails. */
-  protected fail(simProcess: SimProcess, error: unknown, isExpected: boolean = isInjected(error)): void {
+  protected fail(simProcess: SimProcess, error: unknown, isExpected: boolean = this.mayExitOn(error)): void {
     if (!simProcess.alive || error instanceof SimulatedCrash) return;
     const { scheduler, trace } = this.host.cluster;
     if (!isExpected) scheduler.fail(new Error(`${this.name} failed: ${String(error)}`, { cause: error }));
     trace.add(`${this.name} exits: ${String(error)}`);
     this.crash();
+  }
+
+  /** Whether an injected disk error explains an exit. */
+  protected mayExitOn(error: unknown): boolean {
+    return this.host.directory.sim.mayExitOn(error, this.#current.db !== undefined);
   }
 
   /** Called when a replica of a fleet stops trusting its data. Its repair would hide a durability bug. */

@@ -56,6 +56,7 @@ export class SimCluster implements MemberCluster {
   readonly hits: Map<string, number> = new Map();
   readonly onBudget: MemberCluster['onBudget'];
   gapFraction = 0;
+  limitsToDisk = false;
   onCrashPoint: MemberCluster['onCrashPoint'];
   onMemberStarted: MemberCluster['onMemberStarted'];
   /** The largest deviation of any member's clock rate so far, as a fraction. */

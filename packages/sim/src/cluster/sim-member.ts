@@ -22,7 +22,7 @@ import { HostClock } from './host-clock.ts';
 import { MemberCalls } from './member-calls.ts';
 import type { OutputChecks } from './output-checks.ts';
 import { SimProcess } from './process.ts';
-import { logUniform } from './random.ts';
+import { chance, logUniform } from './random.ts';
 import type { ReferenceHistory } from './reference-history.ts';
 import { checkKeys } from './replica-checks.ts';
 import { drawAtomicBytes, injectedError, isInjected, latencyShares, SimDisk } from './sim-disk.ts';
@@ -54,6 +54,8 @@ export interface MemberCluster {
   readonly isLowLatency: boolean;
   /** The part of each removed row that a store keeps in use until it is defragmented. */
   readonly gapFraction: number;
+  /** Whether all members treat their disks as embedded ones do, and so must survive ENOSPC. */
+  readonly limitsToDisk: boolean;
   /** Counts how often each crash point is reached. */
   readonly hits: Map<string, number>;
   /** Called at each crash point that does not crash the process. */
@@ -88,8 +90,8 @@ const plainPasswords: Runtime['passwords'] = {
 /** Whether only the process crashes, or its host loses power. */
 export type CrashKind = 'process' | 'power';
 
-/** A crash point, or the start of any file's sync. */
-export type Moment = CrashPointName | 'sync';
+/** A crash point, the start of any file's sync, or an operation that fails for `noSpacePercent`. */
+export type Moment = CrashPointName | 'sync' | 'noSpace';
 
 /** The lasting faults of a host. */
 export type HostConditions = typeof healthy;
@@ -102,6 +104,8 @@ const healthy = {
   diskDelayMs: 0,
   isDiskStalled: false,
   isDiskFull: false,
+  /** The share of writes, allocations and syncs that fail with ENOSPC, whatever the free space. */
+  noSpacePercent: 0,
   failsSyncs: false,
 };
 
@@ -216,6 +220,7 @@ export class SimMember {
     simProcess.setPaused(this.conditions.isPaused);
     this.#process = simProcess;
     this.#member = undefined;
+    this.#published = undefined;
     this.#startError = undefined;
     // A tiny log window comes with tiny write buffers, so that backpressure is common too.
     const memory = new MemberMemory(this.clock.forProcess(simProcess.guard), {
@@ -349,11 +354,20 @@ export class SimMember {
     const { volume } = this;
     const isExplained = volume.explains(error);
     if (isExplained && volume.defect === 'corruptStore') volume.defect = 'rebuilding';
-    if (isExplained || isInjected(error)) {
+    if (isExplained || this.mayExitOn(error, this.#published !== undefined)) {
       this.#died(simProcess, 'process', `exits: ${(error as Error).message}`);
       return;
     }
     this.#options.scheduler.fail(new Error(`${this.name} failed: ${String(error)}`, { cause: error }));
+  }
+
+  /** Whether an injected disk error explains an exit. Once it is open, an embedded member must wait for space. */
+  mayExitOn(error: unknown, isOpen: boolean): boolean {
+    return isInjected(error, isOpen && this.#limitsToDisk);
+  }
+
+  get #limitsToDisk(): boolean {
+    return this.capacityBytes !== undefined || this.#options.cluster?.limitsToDisk === true;
   }
 
   #hit(simProcess: SimProcess, name: CrashPointName): void {
@@ -361,7 +375,6 @@ export class SimMember {
     if (!simProcess.alive) throw new SimulatedCrash(name);
     const hits = this.#options.cluster?.hits;
     hits?.set(name, (hits.get(name) ?? 0) + 1);
-    if (name === 'backendBeforeCommit' && this.conditions.isDiskFull) throw injectedError('backend', 'ENOSPC');
     this.#reach(name);
     const armed = this.#armed.get(name);
     if (armed === undefined || --armed.hits > 0) {
@@ -390,6 +403,22 @@ export class SimMember {
     scheduler.after(fraction * delayMs, () => this.#diskStall.pass(simProcess.guard(run)));
   }
 
+  /** Fatal failures are rarer, so that most waits for space are not cut short. */
+  #runsOutOfSpace(simProcess: SimProcess, isFatal: boolean): boolean {
+    const { random } = this.#options;
+    const { noSpacePercent } = this.conditions;
+    if (noSpacePercent === 0 || !simProcess.alive) return false;
+    if (!chance(random, noSpacePercent) || (isFatal && !chance(random, 10))) return false;
+    this.#reach('noSpace');
+    return true;
+  }
+
+  /** Draws whether an operation of the store fails for lack of space. */
+  #storeFailure(simProcess: SimProcess, isFatal: boolean): Error | undefined {
+    const fails = (this.conditions.isDiskFull && !isFatal) || this.#runsOutOfSpace(simProcess, isFatal);
+    return fails ? injectedError('backend', 'ENOSPC', isFatal) : undefined;
+  }
+
   #freeBytes(): number | undefined {
     if (this.capacityBytes === undefined) return undefined;
     this.#storeBytes = this.serving?.state.backend.sizeBytes() ?? this.#storeBytes;
@@ -412,17 +441,21 @@ export class SimMember {
           return new Promise((resolve) => this.#afterDisk(simProcess, latencyShares[access], resolve, vary(8)));
         },
         isFull: () => this.conditions.isDiskFull,
+        runsOutOfSpace: (isFatal) => (this.#runsOutOfSpace(simProcess, isFatal) ? random : undefined),
         freeBytes: () => this.#freeBytes(),
         failsSyncs: () => this.conditions.failsSyncs,
       }),
-      limitsToDisk: this.capacityBytes !== undefined,
-      backends: whileAlive(
+      limitsToDisk: this.#limitsToDisk,
+      backends: withFaults(
         simProcess,
         this.backends.forProcess({
           crash,
           gapFraction: cluster?.gapFraction,
-          schedule: (_step, run) => this.#afterDisk(simProcess, 1, run, storeFactor),
+          // A failed flush stands for lmdb's meta page.
+          schedule: (step, run) =>
+            this.#afterDisk(simProcess, 1, () => run(this.#storeFailure(simProcess, step === 'flush')), storeFactor),
         }),
+        (isFatal) => this.#runsOutOfSpace(simProcess, isFatal),
       ),
       peers: new SimPeers(network, simProcess, this.url),
       findPeers: this.#options.findPeers,
@@ -445,13 +478,19 @@ export class SimMember {
   }
 }
 
-/** A pending promise can still run code of a dead process, which must not touch any store. */
-function whileAlive(simProcess: SimProcess, backends: BackendFactory): BackendFactory {
+/** Lets a store's files run out of space, and stops the pending promises of a dead process from touching them. */
+function withFaults(
+  simProcess: SimProcess,
+  backends: BackendFactory,
+  runsOutOfSpace: (isFatal: boolean) => boolean,
+): BackendFactory {
   const guarded = <T>(call: () => Promise<T>): Promise<T> => (simProcess.alive ? call() : new Promise(() => {}));
+  const allocating = <T>(isFatal: boolean, call: () => Promise<T>): Promise<T> =>
+    runsOutOfSpace(isFatal) ? Promise.reject(injectedError('backend', 'ENOSPC', isFatal)) : guarded(call);
   return {
-    open: (name, reading) => guarded(() => backends.open(name, reading)),
+    open: (name, reading) => allocating(false, () => backends.open(name, reading)),
     exists: (name) => guarded(() => backends.exists(name)),
-    replace: (from, to) => guarded(() => backends.replace(from, to)),
+    replace: (from, to) => allocating(true, () => backends.replace(from, to)),
     remove: (name) => guarded(() => backends.remove(name)),
   };
 }

@@ -31,7 +31,7 @@ export function hostCondition(conditions: Partial<HostConditions>, text: string)
   };
 }
 
-function crash(context: FaultContext, members: readonly SimMember[], kind: CrashKind): string {
+export function crash(context: FaultContext, members: readonly SimMember[], kind: CrashKind): string {
   for (const [i, member] of members.entries()) {
     member.crash(kind);
     context.injector.impose(
@@ -51,7 +51,7 @@ function interruptSync(context: FaultContext): string {
   return `${victim.name} will lose power during its next sync`;
 }
 
-function drawCrashKind({ random }: FaultContext): CrashKind {
+export function drawCrashKind({ random }: FaultContext): CrashKind {
   return chance(random, 70) ? 'power' : 'process';
 }
 

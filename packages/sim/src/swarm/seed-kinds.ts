@@ -28,9 +28,10 @@ export function drawWorkloads(seed: number, kind: SeedKind, required: readonly s
   const random = forkRandom(seed, 'workloads');
   const candidates = workloadTypes.filter(({ name }) => kindsFor(name).includes(kind));
   const chosen = candidates.filter(({ name }) => name === kind || required.includes(name));
+  const additions = candidates.filter(({ isOnlyMain }) => isOnlyMain !== true);
   const add = (count: number, isWanted: (type: WorkloadType) => boolean): void => {
     const sizeMax = chosen.length + count;
-    for (const type of shuffled(random, candidates.filter(isWanted)))
+    for (const type of shuffled(random, additions.filter(isWanted)))
       if (chosen.length < sizeMax && chosen.every((other) => areCompatible(type, other))) chosen.push(type);
   };
   const isLoad = (type: WorkloadType): boolean => type.name !== kind && type.isModifier !== true;

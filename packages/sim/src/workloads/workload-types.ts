@@ -26,6 +26,7 @@ import { discoveryWorkload } from './discovery.ts';
 import { drawSessionLimits, duplicateWorkload } from './duplicates.ts';
 import { deployerWorkload } from './fleet/deployer.ts';
 import { fleetTopology } from './fleet/fleet-topology.ts';
+import { embeddedFullDiskWorkload, fullDiskWorkload } from './full-disks.ts';
 import { kvWorkload } from './kv.ts';
 import { leaseWorkload, longLeaseWorkload } from './leases.ts';
 import { localReadWorkload } from './local-reads.ts';
@@ -90,4 +91,6 @@ export const workloadTypes: readonly WorkloadType[] = [
   soleVoterWorkload,
   clientWorkload('hot-keys', HotKeys, hotKeyTraits),
   balancerWorkload,
+  fullDiskWorkload,
+  embeddedFullDiskWorkload,
 ];

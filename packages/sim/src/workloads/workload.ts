@@ -13,6 +13,8 @@ export interface WorkloadType {
   readonly testsClient?: boolean;
   /** Whether it changes how the client workloads run, instead of being one. */
   readonly isModifier?: boolean;
+  /** Whether it runs only as the main workload of a seed, to which no client workload is then added. */
+  readonly isOnlyMain?: boolean;
   /** Names of the seed kinds, workloads and fault types with which it cannot run. */
   readonly excludes?: readonly string[];
   /** Minimum duration of the fault phase, if it needs a long one. */

@@ -190,7 +190,9 @@ export class Replica extends AppHost {
     const stop = member.stop.bind(member);
     member.stop = async (...options) => {
       await stop(...options);
-      if (!isClosing() && !this.#mayGiveUp) checks.retiring(this, member);
+      // A full disk makes a pending `open()` stop its member and reject.
+      const failsToOpen = this.cluster.limitsToDisk && this.apps.some((app) => app.holdsLock && app.db === undefined);
+      if (!isClosing() && !this.#mayGiveUp && !failsToOpen) checks.retiring(this, member);
     };
   }
 

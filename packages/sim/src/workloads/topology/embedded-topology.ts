@@ -8,7 +8,7 @@
  */
 import { SimulatedCrash, sleep } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
-import { isTransient } from '@quorate/client/internal';
+import { isNoSpace, isTransient } from '@quorate/client/internal';
 import type { ClientPort } from '../../apps/client-port.ts';
 import {
   describeMessageFaults,
@@ -228,7 +228,8 @@ export class EmbeddedTopology<Host extends AppHost = AppHost> implements Topolog
       } catch (error) {
         this.#closedDuringCall(error instanceof ClosedError && !wasClosing);
         // Calls fail during a long outage, and must succeed after it.
-        if (!isTransient(error) || calmOf(this.context.cluster)?.isInEffect === true) throw error;
+        const isExpected = isTransient(error) || (isNoSpace(error) && this.context.cluster.limitsToDisk);
+        if (!isExpected || calmOf(this.context.cluster)?.isInEffect === true) throw error;
       } finally {
         this.#busy.delete(handle);
       }

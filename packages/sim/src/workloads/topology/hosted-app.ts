@@ -9,7 +9,6 @@ import type { Host } from '../../apps/sim-platform.ts';
 import type { SimProcess } from '../../cluster/process.ts';
 import { chance, logUniform } from '../../cluster/random.ts';
 import type { SimCluster } from '../../cluster/sim-cluster.ts';
-import { isInjected } from '../../cluster/sim-disk.ts';
 import { ProductTimers } from './product-timers.ts';
 import type { Handle } from './topology.ts';
 
@@ -67,7 +66,7 @@ export class HostedApp extends EmbeddedApp<TopologyHost> {
   }
 
   protected override fail(simProcess: SimProcess, error: unknown): void {
-    if (simProcess.alive) super.fail(simProcess, error, this.host.failed?.(error) === true || isInjected(error));
+    if (simProcess.alive) super.fail(simProcess, error, this.host.failed?.(error) === true || this.mayExitOn(error));
   }
 
   protected override quarantined(reason: unknown): void {

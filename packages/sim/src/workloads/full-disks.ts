@@ -1,0 +1,108 @@
+/**
+ * Members treat their disks as embedded ones do, and any write, allocation or sync can fail with
+ * ENOSPC. A member that has opened must wait for space instead of exiting, and accept writes again
+ * afterward. The other workloads, or the topology, check that no acknowledged write is lost.
+ */
+import { sleep } from '@quorate/base';
+import { isNoSpace, isTransient } from '@quorate/client/internal';
+import { services } from '@quorate/proto';
+import { chance, logUniform, pick } from '../cluster/random.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { FaultContext, FaultType } from '../faults/injector.ts';
+import { crash, drawCrashKind, hostCondition, restart } from '../faults/process-faults.ts';
+import { embeddedTopologies, type Handle } from './topology/topology.ts';
+import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
+
+const faults: readonly FaultType[] = [
+  { name: 'no-space', weight: 3, inject: runOutOfSpace },
+  { name: 'exit-without-space', weight: 2, restarts: true, inject: exitDuringWait },
+  { name: 'outage-after-no-space', weight: 2, restarts: true, inject: losePowerAfterWait },
+];
+
+export const fullDiskWorkload: WorkloadType = {
+  name: 'full-disks',
+  isOnlyMain: true,
+  sizes: [1, 1, 3, 3, 3],
+  faults,
+  start({ cluster }) {
+    cluster.limitsToDisk = true;
+    return { probe: () => putOnEachMember(cluster) };
+  },
+};
+
+/** Runs without other client workloads, which take `noSpace` for a violation. */
+export const embeddedFullDiskWorkload: WorkloadType = {
+  name: 'client-full-disks',
+  testsClient: true,
+  isOnlyMain: true,
+  excludes: ['remote', 'client-calm'],
+  faults,
+  start: startWriters,
+};
+
+function runOutOfSpace(context: FaultContext): string {
+  const { random } = context;
+  // A low share lets a retry get past its first steps.
+  const noSpacePercent = pick(random, [10, 30, 60, 100]);
+  const isDiskFull = chance(random, 20);
+  const text = `${isDiskFull ? 'has a full disk, and ' : ''}runs out of space in ${noSpacePercent}% of its operations`;
+  return hostCondition({ noSpacePercent, isDiskFull }, text)(context);
+}
+
+function exitDuringWait(context: FaultContext): string {
+  const { victim, cluster, injector, random } = context;
+  const exit = (): void => {
+    const text = chance(random, 25) ? restart(context) : crash(context, [victim], drawCrashKind(context));
+    if (text !== undefined) cluster.trace.addFault(text);
+  };
+  victim.at('noSpace', () => injector.after(logUniform(random, 1, 500) - 1, exit));
+  return `${runOutOfSpace(context)}, and will exit while it waits`;
+}
+
+/** Exposes a retry that did not make its write durable, before a snapshot replaces that part of the log. */
+function losePowerAfterWait(context: FaultContext): string {
+  const { cluster, injector, random, forMs } = context;
+  injector.after(forMs + logUniform(random, 1, 2_500), () =>
+    cluster.trace.addFault(crash(context, cluster.members, 'power')),
+  );
+  return `${runOutOfSpace(context)}, and all members will lose power afterward`;
+}
+
+async function putOnEachMember(cluster: SimCluster): Promise<void> {
+  const request = { key: Buffer.from('full-disks/probe'), value: Buffer.alloc(100) };
+  for (const member of cluster.members) {
+    await cluster.retry(`a put on ${member.name}`, () =>
+      cluster.requests.send(member, services.kv.methods.put, request),
+    );
+  }
+}
+
+/** Adds to the topology's own sparse writes, so that a write is usually in flight when the space runs out. */
+function startWriters({ cluster, random, tally }: WorkloadContext): Workload {
+  const topology = embeddedTopologies.get(cluster);
+  // Shrinking can remove the topology.
+  if (topology === undefined) return {};
+  const acknowledged: string[] = [];
+  const rejected = cluster.sometimes.declare('client-full-disks: a write is rejected for lack of space', 10);
+  let count = 0;
+  const main = async ({ db, clock }: Handle): Promise<void> => {
+    while (!topology.isHealthy) {
+      const key = `full-disks/${count++}`;
+      try {
+        await db.kv.put(key, Buffer.alloc(logUniform(random, 1, 2_000)));
+        acknowledged.push(key);
+        tally('calls through replicas');
+      } catch (error) {
+        rejected(isNoSpace(error));
+        if (!isTransient(error) && !isNoSpace(error)) throw error;
+      }
+      await sleep(clock, logUniform(random, 10, 300));
+    }
+  };
+  cluster.limitsToDisk = true;
+  for (const name of ['writer 1', 'writer 2']) topology.run({ name, isReliable: false, main });
+  const { truth } = cluster;
+  return {
+    check: () => acknowledged.filter((key) => !truth.at(key, truth.lastRevision)).map((key) => `${key} is lost`),
+  };
+}
