@@ -4,6 +4,7 @@ import { type Bug, bugsIn } from '../bug.ts';
 const ownTest = 'packages/wal/src/wal.test.ts';
 const corruptionTest = 'packages/wal/src/corruption.test.ts';
 const powerFailure = 'packages/wal/src/power-failure.test.ts';
+const noSpaceRecovery = 'packages/wal/src/no-space-recovery.test.ts';
 const groupCommit = 'packages/server/src/consensus/group-commit.test.ts';
 
 export const log: readonly Bug[] = [
@@ -55,6 +56,24 @@ export const log: readonly Bug[] = [
       from: 'name.firstIndex <= index + 1',
       to: 'name.firstIndex <= index + 2',
       test: ownTest,
+    },
+  ]),
+  ...bugsIn('packages/wal/src/segment-files.ts', noSpaceRecovery, [
+    {
+      id: 'retry-only-syncs',
+      fault: 'The retry after a full disk repeats only the sync, although the failure has discarded the dirty pages.',
+      violates: 'safety',
+      from: "onDisk('sync', path, () => active.file.writeAndSync(position, chunks));",
+      to: "onDisk('sync', path, () => active.file.sync());",
+    },
+  ]),
+  ...bugsIn('packages/wal/src/wal.ts', noSpaceRecovery, [
+    {
+      id: 'acknowledged-while-disk-full',
+      fault: 'A group is reported as durable while its write still waits for space.',
+      violates: 'safety',
+      from: 'return this.#retry.after(error, () => {',
+      to: 'this.#inFlight?.waiter?.resolve(); return this.#retry.after(error, () => {',
     },
   ]),
   ...bugsIn('packages/wal/src/repair.ts', powerFailure, [
