@@ -7,6 +7,8 @@ export default defineConfig({
     name: 'soak',
     pool: 'forks',
     fileParallelism: false,
+    // The cases of full-disks.test.ts spend most of their time waiting.
+    maxConcurrency: 9,
     reporters: ['default', './scripts/summary-reporter.mjs'],
     include: ['test/soak/**/*.test.ts'],
     globalSetup: 'test/support/vitest/build.ts',
