@@ -98,8 +98,8 @@ export const independent: readonly Bug[] = [
     fault:
       'A process whose takeover fails keeps the lock and the socket, so its retry attaches to itself and no process ever runs the member again.',
     file: 'packages/quorate/src/replicas/shared-replica.ts',
-    from: '        await this.#resign();\n        if (failures.push(error)',
-    to: '        if (failures.push(error)',
+    from: '        await this.#resign();\n        if (isDiskFull(error))',
+    to: '        if (isDiskFull(error))',
   },
   {
     id: 'forwarded-stream-never-resumes',

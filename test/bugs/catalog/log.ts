@@ -34,8 +34,8 @@ export const log: readonly Bug[] = [
       id: 'write-without-sync',
       fault: 'Groups are written but never synced.',
       like: 'etcd 14143',
-      from: 'active.file.writeAndSync(position, chunks)',
-      to: 'active.file.write(position, Buffer.concat(chunks))',
+      from: 'await active.file.writeAndSync(position, chunks)',
+      to: 'await active.file.write(position, Buffer.concat(chunks))',
     },
     {
       id: 'cut-without-directory-sync',
