@@ -1,10 +1,10 @@
 /** The invariants of a store whose disk is smaller than its quota, in virtual time. */
-import { AlarmType, services } from '@quorate/proto';
+import { AlarmType, PutRequest, RequestOp, services } from '@quorate/proto';
 import { expect, test, vi } from 'vitest';
 import { SimCluster, type SimConfig } from './cluster/sim-cluster.ts';
 import type { SimMember } from './cluster/sim-member.ts';
 
-const { compact, deleteRange, put, range } = services.kv.methods;
+const { compact, deleteRange, put, range, txn } = services.kv.methods;
 const mebibyte = 1024 ** 2;
 const capacityBytes = 16 * mebibyte;
 const value = Buffer.alloc(capacityBytes / 200);
@@ -187,5 +187,31 @@ test("another program's files cost no history, and the status says that deleting
     expect(await scenario.put()).toBe('noSpace');
     const { maintenance, state } = host.running!;
     expect([state.store.compactRevision, maintenance.status().dbSizeDiskLimit]).toEqual([-1, 1]);
+  });
+});
+
+test('keys that have filled the disk expire without taking the floor', async () => {
+  const scenario = new Scenario(1, { embedded: 'standalone' });
+  const { cluster, host } = scenario;
+  const { requests, scheduler } = cluster;
+  await scenario.run(async () => {
+    for (let id = 1n, error: string | undefined; error === undefined; id++) {
+      await requests.send(host, services.lease.methods.leaseGrant, { id, ttl: 20 });
+      const success = Array.from({ length: 20 }, (_, i) =>
+        RequestOp.create({ requestPut: PutRequest.create({ key: Buffer.alloc(8_000, `${id}/${i}/`), lease: id }) }),
+      );
+      ({ error } = await requests.send(host, txn, { success }));
+    }
+    // A restart makes all leases expire at the same time.
+    host.crash('power');
+    host.start();
+    await cluster.converge();
+    let peakFraction = 0;
+    for (let i = 0; i < 1_200 && host.running!.state.store.keyCount > 0; i++) {
+      await scheduler.sleep(50);
+      peakFraction = Math.max(peakFraction, scenario.usedFraction);
+    }
+    expect(host.running!.state.store.keyCount).toBe(0);
+    expect((1 - peakFraction) * capacityBytes).toBeGreaterThan(mebibyte);
   });
 });
