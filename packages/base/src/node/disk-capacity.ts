@@ -2,6 +2,7 @@
 import { readFileSync, type Stats, type StatsFs } from 'node:fs';
 import { lstat, readdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
+import nodeProcess from 'node:process';
 
 export interface DiskCapacity {
   readonly sizeBytes: number;
@@ -40,7 +41,7 @@ export async function readDiskCapacity(
   // Blocks are counted in `frsize`. `bsize` is the preferred size of a write, which is 256 times that on virtiofs.
   const blockBytes = frsize || bsize;
   if (blocks * blockBytes === 0) return undefined;
-  const hasRootReserve = rootReserveTypes.includes(type) && process.geteuid?.() === 0 && mapsHostRoot(readUidMap());
+  const hasRootReserve = rootReserveTypes.includes(type) && nodeProcess.geteuid?.() === 0 && mapsHostRoot(readUidMap());
   const writableBlocks = Math.max(bavail, hasRootReserve ? bfree - ext4OwnBlocks : 0);
   const preallocatedBytes = type === xfsType ? await preallocatedBytesIn(directory, calls) : 0;
   return {
