@@ -4,7 +4,7 @@
  * the rest are `dependencies` in package.json. build.mjs runs it when `dist` is outdated.
  */
 import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import { dashboardModule } from './dashboard.mjs';
@@ -139,13 +139,21 @@ async function writeCommonJs() {
     checks: { ineffectiveDynamicImport: false },
     // Jest runs CommonJS without support for `import()`. As in ES modules, chunks share names under short aliases.
     output: {
-      chunkFileNames: '[name]-[hash].cjs',
+      chunkFileNames: (chunk) => `${chunkName(chunk)}-[hash].cjs`,
       hashCharacters: 'hex',
       codeSplitting: { groups },
       dynamicImportInCjs: false,
       minifyInternalExports: true,
     },
   });
+}
+
+/** Names a chunk for stack traces. rolldown calls the chunk of any package's index `src`, so use its largest package. */
+function chunkName({ name, moduleIds }) {
+  if (name !== 'src') return name;
+  const owners = moduleIds.map((id) => relative(packages, id).split(sep)[0]);
+  const countOf = (owner) => owners.filter((each) => each === owner).length;
+  return [...new Set(owners)].sort((a, b) => countOf(b) - countOf(a))[0] ?? name;
 }
 
 function writeFormerNames() {

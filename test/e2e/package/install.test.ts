@@ -233,13 +233,17 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
     expect(sizeOf(join(app, 'node_modules', 'quorate'))).toBeLessThanOrEqual(installedMax.ownBytes);
   });
 
-  test.each(['js', 'cjs'])('a .%s chunk names its packages and source files, and is indented', (extension) => {
+  test.each([
+    ['js', 'member-'],
+    ['cjs', 'server-'],
+  ])('a .%s chunk has a descriptive name, names its source files, and is indented', (extension, serverPrefix) => {
     const dist = join(app, 'node_modules', 'quorate', 'dist');
     const files = readdirSync(dist).filter((file) => file.endsWith(`.${extension}`));
     expect(files.filter((file) => /^src|\d\./.test(file.replace(/-[0-9a-f]{8}\./, '.')))).toEqual(
       extension === 'js' ? ['client2.js'] : [],
     );
-    const server = readFileSync(join(dist, files.find((file) => file.startsWith('server-'))!), 'utf8');
+    const chunks = files.filter((file) => /-[0-9a-f]{8}\./.test(file));
+    const server = readFileSync(join(dist, chunks.find((file) => file.startsWith(serverPrefix))!), 'utf8');
     expect(server).toMatch(/^\/\/ packages\/server\/src\/member\.ts$/m);
     expect(server).toMatch(/^\t\treturn /m);
     // A process of an earlier release loads this file when it takes over a shared directory.
