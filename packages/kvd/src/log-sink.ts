@@ -3,7 +3,7 @@
  * dropped, because a full log disk or a missing reader must not stop the member from serving. The
  * number of dropped lines is logged once writes succeed again.
  */
-import { closeSync, constants, mkdirSync, openSync, writeSync } from 'node:fs';
+import { closeSync, constants, fstatSync, mkdirSync, openSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 
 /** A destination for log lines. */
@@ -14,6 +14,7 @@ export interface LogSink {
 /** Maximum time that a write waits for a slow pipe reader. */
 const pipeTimeoutMs = 1_000;
 const pipeRetryMs = 10;
+const { O_WRONLY, O_APPEND, O_CREAT, O_NONBLOCK = 0 } = constants;
 
 export interface FileSinkOptions {
   /**
@@ -63,7 +64,7 @@ export class FileSink implements LogSink {
     if (dropped > 0) this.#onResumed?.(dropped);
   }
 
-  /** Closes the file. Standard output and standard error stay open. */
+  /** Closes its descriptor. Standard output and standard error stay open. */
   close(): void {
     if (this.fd > 2) closeSync(this.fd);
   }
@@ -86,10 +87,8 @@ export class FileSink implements LogSink {
 }
 
 function openOutput(output: string): number {
-  // The first access to a standard stream makes its pipe or socket non-blocking.
-  if (output === 'stdout' || output === 'stderr') return process[output].fd;
+  if (output === 'stdout' || output === 'stderr') return openStream(output);
   mkdirSync(dirname(output), { recursive: true });
-  const { O_WRONLY, O_APPEND, O_CREAT, O_NONBLOCK = 0 } = constants;
   try {
     // O_NONBLOCK keeps a hung pipe reader from stalling the member, and a missing reader from
     // stalling startup.
@@ -97,5 +96,16 @@ function openOutput(output: string): number {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENXIO') throw error;
     throw new Error(`${output} is a socket, or a pipe without a reader`, { cause: error });
+  }
+}
+
+function openStream(name: 'stdout' | 'stderr'): number {
+  // The first access to a standard stream makes its pipe or socket non-blocking.
+  const { fd } = process[name];
+  try {
+    // Any process that shares the stream can undo that. On Linux, a pipe can be opened again with flags of its own.
+    return fstatSync(fd).isFIFO() ? openSync(`/proc/self/fd/${fd}`, O_WRONLY | O_NONBLOCK) : fd;
+  } catch {
+    return fd;
   }
 }

@@ -31,6 +31,8 @@ test.for(outputs)('kvd serves and stops while the reader of its $name hangs', ne
 
   await using client = new Client({ endpoints: [clientUrl] });
   await client.text.put('key', 'value', { timeoutMs: 40_000 });
+  // Starting another program on the same pipe makes the shared descriptor blocking.
+  if (process.platform === 'linux') execFileSync('true', { stdio: ['ignore', pipe, 'ignore'] });
   // This writes a line to both logs.
   await client.rpc.maintenance.defragment({}, { timeoutMs: 20_000 });
   expect(await client.text.get('key')).toBe('value');
