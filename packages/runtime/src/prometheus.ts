@@ -40,7 +40,11 @@ export class PromMeter implements Meter {
 
   /** Returns all metrics in the Prometheus text format. */
   async text(): Promise<string> {
-    this.#registry ??= this.#makeRegistry();
+    // A failed import is tried again by the next call.
+    this.#registry ??= this.#makeRegistry().catch((error: unknown) => {
+      this.#registry = undefined;
+      throw error;
+    });
     const registry = await this.#registry;
     // prom-client formats any object with get(), but its types accept only its own classes.
     for (const family of this.#families.values()) registry.registerMetric(family as unknown as Metric);
