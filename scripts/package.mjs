@@ -52,7 +52,16 @@ const nodeCheck = `{
 		throw new Error(\`quorate needs Node.js ${nodeMin} or newer, this is \${process.version}\`);
 }`;
 
-const builtIns = { name: 'built-ins', generateBundle: destructureBuiltIns };
+/**
+ * Only Node.js 21 and early 22 lack `getBuiltinModule`, but it also bypasses the module mocks of
+ * `node:test`. An application's bundle may have neither `require` nor `import.meta`.
+ */
+const builtInGetter = `import nodeModule$ from "node:module";
+const builtIn$ = process.getBuiltinModule && !process.execArgv?.includes("--experimental-test-module-mocks")
+	? process.getBuiltinModule
+	: Reflect.apply(nodeModule$.createRequire, undefined, [process.execPath]);`;
+
+const builtIns = { name: 'built-ins', generateBundle: requireBuiltIns };
 /** Plugins of the libraries. They edit the finished chunks, in this order. */
 const plugins = [
   { name: 'old-node', generateBundle: checkNodeFirst },
@@ -186,18 +195,19 @@ function findInside(_options, bundle) {
 }
 
 /**
- * Reads the functions of built-ins from their default exports. A named import would miss an earlier
- * wrapper, and fail to link on an old Node.js before the version check. An import of `node:process`
- * would also make the application's standard streams non-blocking.
+ * Replaces the imports of built-ins. An import evaluates every lazy getter, so that `node:http` loads
+ * undici and `node:process` makes the application's standard streams non-blocking. It would also miss an
+ * earlier wrapper, link to Jest's module mocks, and fail on an old Node.js before the version check.
  */
-function destructureBuiltIns({ format }, bundle) {
+function requireBuiltIns({ format }, bundle) {
   if (format !== 'es') return;
-  const builtInImport = /^import (?:([\w$]+),? )?(?:\{ (.*) \} )?from "(node:.*)";$/gm;
-  rewriteChunks('destructure the imports of built-ins', bundle, builtInImport, ([, defaultName, names, id]) => {
-    const all = defaultName ?? id.replace(/\W/g, '_');
-    const whole = id === 'node:process' ? `const ${all} = globalThis.process;` : `import ${all} from "${id}";`;
-    return names === undefined ? whole : `${whole}\nconst { ${names.replaceAll(' as ', ': ')} } = ${all};`;
+  const builtInImport = /^import (?:([\w$]+),? )?(?:\{ (.*) \} )?from ("node:.*");$/gm;
+  rewriteChunks('require the built-ins', bundle, builtInImport, ([, whole, names, id]) => {
+    const targets = [whole, names && `{ ${names.replaceAll(' as ', ': ')} }`].filter(Boolean);
+    return `const ${targets.map((target) => `${target} = builtIn$(${id})`).join(', ')};`;
   });
+  for (const chunk of Object.values(bundle).filter(({ code }) => code.includes('builtIn$(')))
+    chunk.code = `${builtInGetter}\n${chunk.code}`;
 }
 
 /** A split esbuild bundle gives a CommonJS library only a default export. */

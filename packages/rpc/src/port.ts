@@ -7,7 +7,7 @@
  * This module intercepts its connections.
  */
 import { once } from 'node:events';
-import type { IncomingMessage, Server } from 'node:http';
+import { createServer, type IncomingMessage, type Server } from 'node:http';
 import type { AddressInfo, ListenOptions, Socket } from 'node:net';
 import type { Clock, Counter, Logger } from '@quorate/base';
 import { Deferred } from '@quorate/base';
@@ -17,7 +17,6 @@ import { serveH2 } from './h2/grpc-server.ts';
 import { HostNames } from './host-names.ts';
 import { type HttpListener, notFound, type WebSocketListener } from './http.ts';
 import { ListenError } from './listen-error.ts';
-import { createServer } from './node-http.ts';
 import { type RpcTransport, serveDefaults } from './server-options.ts';
 import type { TlsSettings } from './tls/settings.ts';
 import { TlsAcceptor } from './tls/tls-acceptor.ts';

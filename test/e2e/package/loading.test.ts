@@ -158,6 +158,13 @@ test('a client uses a module mock of net that precedes the import', async () => 
   expect(await outputOfConnecting('net', program, '--experimental-test-module-mocks')).toBe('true true\n');
 });
 
+test('no chunk imports a built-in other than node:module, which would link it to the module mocks of Jest', () => {
+  const imports = readdirSync(join(root, 'dist'), { recursive: true, encoding: 'utf8' })
+    .filter((file) => file.endsWith('.js'))
+    .flatMap((file) => readFileSync(join(root, 'dist', file), 'utf8').match(/(?<=^import .*")node:[^"]+/gm) ?? []);
+  expect(new Set(imports)).toEqual(new Set(['node:module']));
+});
+
 test('a client port ignores a stub of http.createServer that follows the import', async () => {
   const program = `import http from 'node:http';
     import { mock } from 'node:test';
@@ -194,14 +201,6 @@ test.for(['', ', shared: true'])('open({ dataDir%s }) resolves its path immediat
     await (await opening).close();`;
   await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program, directory], { cwd: root });
   expect([readdirSync(directory), readdirSync(join(directory, 'later'))]).toEqual([['data', 'later'], []]);
-});
-
-test('no chunk imports a name from a built-in, which fails to link on a runtime that lacks it', () => {
-  const chunks = readdirSync(join(root, 'dist')).filter((file) => file.endsWith('.js'));
-  const imports = chunks.flatMap(
-    (file) => readFileSync(join(root, 'dist', file), 'utf8').match(/^import .*\{.* from "node:(?!module).*/gm) ?? [],
-  );
-  expect([chunks.length > 0, imports]).toEqual([true, []]);
 });
 
 test('a store opens on a runtime without process.resourceUsage', async () => {

@@ -2,9 +2,9 @@
  * The HTTP status and JSON body of gateway errors. Three generations of grpc-gateway used different
  * formats, so responses include the fields of all of them.
  */
+import { STATUS_CODES } from 'node:http';
 import { Status, type StatusCode } from '@quorate/proto';
 import type { RpcStatus } from '../../error-status.ts';
-import { statusTexts } from '../../node-http.ts';
 
 const httpStatuses: Readonly<Record<StatusCode, number>> = {
   [Status.OK]: 200,
@@ -39,6 +39,6 @@ export function errorBody({ code, message }: RpcStatus): string {
 /** Returns the last line of a failed stream. */
 export function errorLine({ code, message }: RpcStatus): string {
   const status = httpStatusOf(code);
-  const older = { grpc_code: code, http_code: status, message, http_status: statusTexts[status] ?? '' };
+  const older = { grpc_code: code, http_code: status, message, http_status: STATUS_CODES[status] ?? '' };
   return `${JSON.stringify({ error: { ...older, code } })}\n`;
 }
