@@ -4,7 +4,15 @@
  */
 import type { ApplyLoop, AuthListener } from '@quorate/apply';
 import type { Backend } from '@quorate/backend';
-import { type FullDiskRetry, invariant, type Key, type MemberId, noDiskRetry, withDiskRetry } from '@quorate/base';
+import {
+  type DiskRetry,
+  type FullDiskRetry,
+  invariant,
+  type Key,
+  type MemberId,
+  noDiskRetry,
+  withDiskRetry,
+} from '@quorate/base';
 import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
 import { type Entry, KvError, LogHistory, type Message, readKeyValueLease } from '@quorate/proto';
 import { nextConfState } from '@quorate/raft';
@@ -177,10 +185,15 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
     this.#listeners = listeners;
     consensus.onApplied(() => this.#indexKeeper.maybeSave(this.#assertOpen()));
     consensus.onRestored(membersChanged);
-    return this.#open(backend, knownIndex);
+    return this.#open(backend, knownIndex, noDiskRetry);
   }
 
-  async #open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
+  /** `openRetry` covers the opening itself, for which a startup must not wait. */
+  async #open(
+    backend: Backend,
+    knownIndex: IndexRestore | SavedIndex | undefined,
+    openRetry: DiskRetry,
+  ): Promise<void> {
     const { config, disk, retry, runtime, identity } = this.#options;
     // After an in-place upgrade, the backend can be that of 0.15.0, which lacks the method.
     if (retry !== undefined) backend.retryOnFullDisk?.(retry);
@@ -209,7 +222,8 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
         membersChanged,
       },
     });
-    await this.#indexKeeper.opened(state, knownIndex instanceof SavedIndex ? knownIndex : undefined);
+    const saved = knownIndex instanceof SavedIndex ? knownIndex : undefined;
+    await withDiskRetry(openRetry, () => this.#indexKeeper.opened(state, saved));
     this.#current = state;
     this.watches.attach(state.store);
     // Passwords and permissions may have changed in the entries that a snapshot replaced. Watches
@@ -285,7 +299,7 @@ export class LiveState implements ReplicatedStateMachine, ReadLeaseState {
       await this.#close();
       await withDiskRetry(retry, () => removeIndexFile(runtime));
       const knownIndex = await this.#snapshotter.swap(index, retry);
-      await this.#open(await withDiskRetry(retry, () => runtime.backends.open(storeName)), knownIndex);
+      await this.#open(await withDiskRetry(retry, () => runtime.backends.open(storeName)), knownIndex, retry);
       const applied = this.appliedIndex;
       invariant(applied === index, 'installed snapshot has an unexpected index', { applied, index });
     });
