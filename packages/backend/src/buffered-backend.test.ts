@@ -1,12 +1,16 @@
-import { type CrashPointName, Deferred, noCrashPoints, silentMeter } from '@quorate/base';
+import { type CrashPointName, Deferred, FullDiskRetry, noCrashPoints, StorageError, silentMeter } from '@quorate/base';
 import { ManualClock, settled } from '@quorate/base/testing';
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { Commit } from './backend.ts';
 import { buckets } from './buckets.ts';
 import { BufferedBackend } from './buffered-backend.ts';
+import { type Copies, DefragmentError } from './defragmenter.ts';
 import type { Engine } from './engine.ts';
+import { MemoryEngine } from './memory/memory-engine.ts';
+import { MemoryStore } from './memory/memory-store.ts';
 import { MapRowCursor } from './row-cursor.ts';
 import { SortedMap } from './sorted-map.ts';
+import { HurriedClock } from './testing/hurried-clock.ts';
 
 /** An engine whose commits the test completes or fails manually. */
 class ScriptedEngine implements Engine {
@@ -53,14 +57,17 @@ let observed: number[];
 let clock: ManualClock;
 let closedCount: number;
 
-function make(crash = noCrashPoints): void {
+function make(
+  crash = noCrashPoints,
+  copies: Copies = { create: unneeded, install: unneeded, discard: unneeded },
+): void {
   engine = new ScriptedEngine();
   observed = [];
   closedCount = 0;
   clock = new ManualClock();
   backend = new BufferedBackend({
     engine,
-    copies: { create: unneeded, install: unneeded, discard: unneeded },
+    copies,
     clock,
     crash,
     commitSeconds: {
@@ -219,5 +226,81 @@ describe('buffered backend commits', () => {
     const { done, durable } = backend.commit();
     expect(await Promise.all([done, durable].map(state))).toEqual(['crash', 'crash']);
     expect([passed, engine.writes.length, backend.stagedCount]).toEqual([['backendBeforeCommit'], 0, 1]);
+  });
+});
+
+describe('on a full disk', () => {
+  const failure = (code: string): StorageError => new StorageError('backend', 'write', code, {}, { code });
+  let retry: FullDiskRetry;
+  let failures: unknown[];
+  let discardedCount: number;
+  let copied: Deferred<void>;
+
+  beforeEach(() => {
+    [failures, discardedCount] = [[], 0];
+    copied = new Deferred();
+    const hit = (name: CrashPointName): void => void (name === 'defragAfterCopy' && copied.resolve());
+    make(
+      { hit },
+      {
+        create: async () => new MemoryEngine(new MemoryStore(), noCrashPoints, (_, run) => queueMicrotask(run)),
+        install: unneeded,
+        discard: async () => void discardedCount++,
+      },
+    );
+    retry = new FullDiskRetry(clock);
+    backend.retryOnFullDisk(retry);
+    backend.onWriteFailure((error) => failures.push(error));
+    put('a');
+  });
+
+  async function failLastWrite(code = 'ENOSPC'): Promise<void> {
+    engine.writes.at(-1)!.done.reject(failure(code));
+    await settled();
+  }
+
+  test('writes the same batch again before any later one, and keeps its rows readable', async () => {
+    const { durable } = backend.commit();
+    await failLastWrite();
+    put('b');
+    backend.commit();
+    expect([await state(durable), backend.get(buckets.key, 'a')]).toEqual(['pending', Buffer.of(1)]);
+    clock.advance(100);
+    await settled();
+    engine.writes[1]!.done.resolve();
+    expect(await state(durable)).toBe('pending');
+    engine.writes[1]!.durable.resolve();
+    await durable;
+    expect([engine.writes.map(({ keys }) => keys), failures]).toEqual([[['a'], ['a'], ['b']], []]);
+  });
+
+  test('still fails after EIO', async () => {
+    backend.commit();
+    await failLastWrite('EIO');
+    expect([failures, retry.isWaiting]).toEqual([[failure('EIO')], false]);
+  });
+
+  test('still fails if a visible batch does not become durable', async () => {
+    const { durable } = backend.commit();
+    engine.writes[0]!.done.resolve();
+    engine.writes[0]!.durable.reject(failure('ENOSPC'));
+    await expect(durable).rejects.toThrow('ENOSPC');
+    expect([failures, engine.writes.length]).toEqual([[failure('ENOSPC')], 1]);
+  });
+
+  test('discards the copy of a defragmentation that waits for the commit', async () => {
+    backend.commit();
+    const defragmented = backend.defragment(new HurriedClock()).catch((error: unknown) => error);
+    await copied.promise;
+    await failLastWrite();
+    expect([await defragmented, discardedCount, failures]).toEqual([expect.any(DefragmentError), 1, []]);
+  });
+
+  test('closes without its last commit once the wait is stopped', async () => {
+    retry.stop();
+    const closed = backend.close().catch((error: unknown) => error);
+    await settled();
+    await failLastWrite();
+    expect([await closed, closedCount]).toEqual([failure('ENOSPC'), 1]);
   });
 });

@@ -15,6 +15,7 @@ async function onVolume(options: object, ...programs: string[]): Promise<{ lines
   onTestFinished(() => rmSync(volume, { recursive: true }));
   const prelude = `
     import fs from 'node:fs';
+    import { setTimeout as sleep } from 'node:timers/promises';
     import { open } from 'quorate';
     const options = ${JSON.stringify({ ...options, dataDir: join(volume, 'data') })};
     const other = ${JSON.stringify(join(volume, 'other'))};
@@ -54,6 +55,64 @@ test.for([{}, { shared: true, thread: true }])(
     expect(stderr).toMatch(/QuorateWarning: .*disk/);
   },
 );
+
+test.for([{}, { shared: true, thread: true }])(
+  'a store with %o outlives another program that takes the last byte, and closes while the disk is full',
+  canMount,
+  async (options) => {
+    const { lines, stderr } = await onVolume(
+      options,
+      `const db = await open(options);
+      const acknowledged = [];
+      let count = 0;
+      // Resolves once a write has met the full disk, which no measurement has announced.
+      const fill = async () => {
+        const key = () => 'doc/' + count++;
+        const put = (name) => db.text.put(name, 'x'.repeat(100_000)).then(() => void acknowledged.push(name));
+        while (!(await put(key()).then(() => true, () => false))) await sleep(20);
+        for (;;) {
+          try {
+            fs.appendFileSync(other, Buffer.alloc(2 ** 20));
+          } catch {
+            break;
+          }
+        }
+        for (let error; !/resume automatically/.test(error?.message); await sleep(20))
+          error = await Promise.race([put(key()).catch((reason) => reason), sleep(200)]);
+      };
+      await fill();
+      const { code } = await db.text.put('key', 'value').catch((error) => error);
+      console.log(code, (await db.kv.get('doc/0')).kvs.length);
+      fs.rmSync(other);
+      await fill();
+      await db.close();
+      fs.rmSync(other);
+      const reopened = await open(options);
+      console.log((await reopened.text.getMany(acknowledged)).every(Boolean));
+      await reopened.close();`,
+    );
+    expect(lines, stderr).toEqual(['noSpace 1', 'true']);
+    expect(stderr).toContain('QuorateWarning: the disk is full, so this member rejects writes');
+  },
+);
+
+test('a process takes over a shared directory once the disk has space again', canMount, async () => {
+  const { lines, stderr } = await onVolume(
+    { shared: true },
+    `const owner = await open(options);
+    const db = await open(options);
+    await db.text.put('key', 'value');
+    const warned = new Promise((resolve) =>
+      process.on('warning', (warning) => warning.message.includes('too full to take over') && resolve()));
+    leaveFree(0);
+    await owner.close();
+    await warned;
+    fs.rmSync(other);
+    console.log(await db.text.get('key'));
+    await db.close();`,
+  );
+  expect(lines, stderr).toEqual(['value']);
+});
 
 test('an emptied store shrinks its file, although the disk has too little space for writes', canMount, async () => {
   const { lines, stderr } = await onVolume(

@@ -176,6 +176,46 @@ test('exits when the disk is too small for the snapshot', async () => {
   expect(failures).toEqual([full]);
 });
 
+describe('an embedded member', () => {
+  const noSpace = new StorageError('backend', 'write', 'no space left on device', {}, { code: 'ENOSPC' });
+  const embeddedOn = (stores: BackendFactory) => {
+    const member = manualMember(config, stores, new MemoryDisk(), undefined, { limitsToDisk: true });
+    return { ...member, state: (index: number) => stateAt(index, 2, member.clusterId()) };
+  };
+
+  test('discards a snapshot that does not fit, and installs a later one', async () => {
+    let isFull = false;
+    const hit = (name: string): void => {
+      if (isFull && name === 'backendBeforeCommit') throw noSpace;
+    };
+    const { failures, start, until, state, receive } = embeddedOn(backends.forProcess({ crash: { hit } }));
+    const member = await start();
+    await until(member.state.commits.commitDurably());
+    isFull = true;
+    await expect(until(receive(await state(10)))).rejects.toBe(noSpace);
+    expect(await backends.exists(nextStoreName)).toBe(false);
+    isFull = false;
+    await until(receive(await state(20)));
+    await until(expect.poll(() => member.appliedIndex).toBe(20));
+    expect(failures).toEqual([]);
+  });
+
+  test('finishes an installation in which each store first finds no space for its lock file', async () => {
+    let opens: number | undefined;
+    const stores: BackendFactory = {
+      ...backends.forProcess({}),
+      open: (name) =>
+        name === storeName && opens !== undefined && opens++ % 2 === 0 ? Promise.reject(noSpace) : backends.open(name),
+    };
+    const { failures, start, until, state, receive } = embeddedOn(stores);
+    const member = await start();
+    opens = 0;
+    await until(receive(await state(10)));
+    await until(new Promise<void>((resolve) => member.parts.consensus.onRestored(resolve)));
+    expect([member.appliedIndex, opens, failures]).toEqual([10, 4, []]);
+  });
+});
+
 test('starts on a disk filled by a partial snapshot, which it deletes before opening the WAL', async () => {
   const disk = new MemoryDisk();
   const first = memberOn(backends, disk);

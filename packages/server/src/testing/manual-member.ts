@@ -41,6 +41,7 @@ export function manualMember(
   stores: BackendFactory,
   disk: Disk,
   memoryLimitBytes?: number,
+  overrides: Partial<Runtime> = {},
 ): ManualMember {
   const clock = new ManualClock();
   const failures: unknown[] = [];
@@ -82,6 +83,7 @@ export function manualMember(
     crash: noCrashPoints,
     passwords: { hash: unavailable, matches: unavailable },
     onFatal: (error: unknown) => void failures.push(error),
+    ...overrides,
   };
   const until = async <T>(wanted: Promise<T>): Promise<T> => {
     let isThere = false;
