@@ -42,8 +42,9 @@ test.each<[string, Failure, { reason: string; code: string | undefined }]>([
 });
 
 test('reports a failed write of the meta page as neither a full disk nor corruption', async () => {
-  const panic = new Error('MDB_PANIC: Update of meta page failed or environment had fatal error');
-  for (const error of [await errorOf({ errno: 28, stage: 'meta page' }), readError(panic)]) {
+  const panic = 'MDB_PANIC: Update of meta page failed or environment had fatal error';
+  const reads = [panic, `Invalid argument: ${panic}`].map((message) => readError(new Error(message)));
+  for (const error of [await errorOf({ errno: 28, stage: 'meta page' }), ...reads]) {
     expect(error.message).toContain('cannot write backend: the meta page was not updated');
     expect([isDiskFull(error), error instanceof CorruptionError]).toEqual([false, false]);
   }

@@ -1,5 +1,5 @@
 /** Translates lmdb errors, such as a full disk, into messages for operators. */
-import { constants } from 'node:os';
+import { platform } from 'node:os';
 import { CorruptionError, isDiskFull, type LogFields, StorageError } from '@quorate/base';
 import { withoutPrinted } from './printed-errors.ts';
 
@@ -12,7 +12,7 @@ export interface FailedCommit {
 }
 
 /** The errno values that lmdb's errors carry, except on Windows. */
-const errno = { io: 5, noMemory: 12, noSpace: 28, quota: constants.errno.EDQUOT ?? 122 } as const;
+const errno = { io: 5, noMemory: 12, noSpace: 28, linuxQuota: 122, bsdQuota: 69 } as const;
 const noSpace = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
 const overQuota = Object.assign(new Error('disk quota exceeded'), { code: 'EDQUOT' });
 
@@ -23,7 +23,8 @@ export function messageOf(error: unknown): string {
 /** Converts an lmdb read error to CorruptionError or StorageError. */
 export function readError(error: unknown): StorageError {
   const message = messageOf(error);
-  if (message.startsWith('MDB_PANIC')) return metaPageError(message, {});
+  // A read can find the failure before the commit reports it. lmdb may prefix another error.
+  if (message.includes('MDB_PANIC')) return metaPageError(message, {});
   if (isCorruption(error)) return new CorruptionError('backend', message, {});
   return new StorageError('backend', 'read', message, {}, error);
 }
@@ -52,7 +53,7 @@ export async function writeError(error: unknown, path: string, commit: FailedCom
   const stage = commit.stage();
   if (stage === 'meta page') return metaPageError(message, { path });
   // lmdb reports a short write as EIO. It has printed the error of a write that really failed.
-  const isShortWrite = stage === 'pages' && codeOf(cause) === errno.io && message === messageOf(cause);
+  const isShortWrite = stage === 'pages' && errnoOf(cause) === errno.io && message === messageOf(cause);
   // If the file can grow, space was freed since, or only a large write did not fit.
   const failure = isShortWrite
     ? await commit.extendFile().then(() => noSpace, systemErrorOf)
@@ -96,9 +97,15 @@ function metaPageError(reason: string, facts: LogFields): StorageError {
 /** Gives the error of a full disk the code that Node.js would, instead of lmdb's number. */
 function systemErrorOf(error: unknown, message = messageOf(error)): Error {
   const code = codeOf(error);
-  if (code === errno.noSpace || code === 'ENOSPC') return noSpace;
-  if (code === errno.quota || isDiskFull(error)) return overQuota;
+  const quotaErrno = platform() === 'linux' ? errno.linuxQuota : errno.bsdQuota;
+  if (errnoOf(error) === errno.noSpace || code === 'ENOSPC') return noSpace;
+  if (errnoOf(error) === quotaErrno || isDiskFull(error)) return overQuota;
   return Object.assign(new Error(message), { code });
+}
+
+/** On Windows, lmdb's numbers mean other errors. */
+function errnoOf(error: unknown): unknown {
+  return platform() === 'win32' ? undefined : codeOf(error);
 }
 
 function codeOf(error: unknown): unknown {
