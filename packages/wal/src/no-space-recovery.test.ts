@@ -52,8 +52,13 @@ async function run(seed: number, nth: number, ending: Ending): Promise<Operation
   const failed: Operation['kind'][] = [];
   const failuresMax = 1 + random.below(4);
   let count = 0;
+  const staysFull = ending === 'the log is closed' && random.below(2) === 0;
   disk.before = ({ kind }) => {
-    if (readOnlyKinds.includes(kind) || ++count < nth || failed.length === failuresMax) return;
+    if (readOnlyKinds.includes(kind) || ++count < nth) return;
+    if (failed.length === failuresMax) {
+      if (staysFull) throw new NoSpace(random);
+      return;
+    }
     // Some operations succeed in between, so that a retry fails at another step.
     if (count > nth && random.below(2) === 0) return;
     failed.push(kind);
