@@ -19,6 +19,7 @@ const faults = [
   ['overtaken-leader', 'lagging-follower', 'isolated-leader', 'interrupted-sync'],
   ['corrupt-log', 'corrupt-store', 'lost-directory', 'swapped-directories'],
   ['message-reset', 'message-stall'],
+  ['no-space', 'exit-without-space', 'outage-after-no-space'],
 );
 const tallies = ['successful requests', 'transactions', 'pages read', 'watch events', 'leases granted'].concat([
   'permission checks',
@@ -46,6 +47,7 @@ test('seeds inject every fault, reach every crash point and exercise every workl
     'corruption',
     'fleet',
     'snapshots',
+    'full-disks',
   ];
   const missing = new Set<string>([...faults, ...crashPointNames, ...tallies]);
   for (let i = 0; i < seedsMax && missing.size > 0; i++) {

@@ -41,3 +41,15 @@ test('a call that waits for a failing store commit gets UNAVAILABLE, and nothing
 
   expect([host.alive, failure]).toMatchObject([false, { status: Status.UNAVAILABLE }]);
 });
+
+test('the run fails if a member exits on an ENOSPC that it must survive', async () => {
+  const cluster = new SimCluster({ seed: 1, size: 1, config: memberDefaults });
+  const host = cluster.members[0]!;
+  cluster.limitsToDisk = true;
+  cluster.start();
+  await cluster.runUntil('the member to publish itself', () => host.isPublished, 30_000);
+
+  host.fail(injectedError('wal', 'ENOSPC', false), host.process!);
+
+  await expect(cluster.run(1)).rejects.toThrow('m1 failed: StorageError: cannot write wal: ENOSPC');
+});

@@ -59,6 +59,7 @@ export class MemoryEngine implements Engine {
       durable.resolve();
     };
     this.#step('commit', committed, done);
+    done.promise.catch(durable.reject);
     return { done: done.promise, durable: durable.promise };
   }
 

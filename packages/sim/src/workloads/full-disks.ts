@@ -13,10 +13,11 @@ import { crash, drawCrashKind, hostCondition, restart } from '../faults/process-
 import { embeddedTopologies, type Handle } from './topology/topology.ts';
 import type { Workload, WorkloadContext, WorkloadType } from './workload.ts';
 
+/** The weights let these faults outnumber those of a topology. */
 const faults: readonly FaultType[] = [
-  { name: 'no-space', weight: 3, inject: runOutOfSpace },
-  { name: 'exit-without-space', weight: 2, restarts: true, inject: exitDuringWait },
-  { name: 'outage-after-no-space', weight: 2, restarts: true, inject: losePowerAfterWait },
+  { name: 'no-space', weight: 90, inject: runOutOfSpace },
+  { name: 'exit-without-space', weight: 60, restarts: true, inject: exitDuringWait },
+  { name: 'outage-after-no-space', weight: 60, restarts: true, inject: losePowerAfterWait },
 ];
 
 export const fullDiskWorkload: WorkloadType = {
