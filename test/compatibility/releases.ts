@@ -55,6 +55,30 @@ const socketServer = { 'socket.listen([], ': "socket.listen((await import('@quor
 const spaceAdvice = { 'out of space: delete keys': 'out of space: defragment it, delete keys' };
 const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease' };
 
+/** Lists tests, with their failures, that need a claim after two instant conflicts. Today's versions lose more attempts first. */
+function needEarlyClaims(failures: Readonly<Record<string, string>>): Exception[] {
+  const reason = 'ordinary contention made claims, which paused the other writers of a busy key';
+  return Object.entries(failures).map(([test, failure]) => ({ test, failure, kind: 'corrected result', reason }));
+}
+
+const earlyUpdateClaims = needEarlyClaims({
+  'Values.update no writer of a hot key starves: { latenciesMs: [ 1, 2, 2 ], options: { ttl: 60 } }':
+    'expected 240 to be less than 160',
+  'Values.update a claim that is never released delays one update by a second, and is then ignored':
+    "expected [ [], { n: '20' } ]",
+});
+const earlyTransactionClaims = needEarlyClaims({
+  'an uncontended transaction takes two round trips, even while another key is claimed': 'expected [ 1600, +0 ]',
+  'a nested transaction waits once for the claim of the outer one, and then ignores it':
+    "expected [ { n: '20' }, 200 ]",
+  'a transaction waits for a claim for only half of its timeout': 'expected 120 to be greater',
+  'with a signal and timeoutMs: undefined, a transaction waits for a claim for 100 ms': 'expected +0 to be 100',
+  'with a signal and timeoutMs: Infinity, a transaction waits for a claim for 1000 ms': 'expected +0 to be 1000',
+  'an update waits for a claim for only half of its timeout': 'expected 120 to be greater',
+  'a transaction claims every key that it keeps losing, with one request for each': 'expected [ +0, +0 ]',
+  'a transaction whose callback hangs releases its claim at its timeout': 'expected +0 to be 1',
+});
+
 /** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
 export const releases: readonly Release[] = [
   {
@@ -65,9 +89,9 @@ export const releases: readonly Release[] = [
       ...testsIn('packages/client/src', 'leases/lease:27 locks/election:8 locks/lock-ticket:30 locks/mutex:21'),
       ...testsIn('packages/client/src', 'locks/session:7 locks/with-lock:22 space/mirror:4 values/atomic-ranges:25'),
       ...testsIn('packages/client/src', 'values/atomically:30 values/get-many:12 values/put-many:4'),
-      ...testsIn('packages/client/src', 'values/value-ranges:31 values/value-updates:41 values/values:39'),
+      ...testsIn('packages/client/src', 'values/value-ranges:31 values/value-updates:39 values/values:39'),
       ...testsIn('packages/client/src', 'watches/store-check:5 watches/watch:45'),
-      ...testsIn('packages/client/src', 'calls/guarded-transaction:23 values/atomic:6 values/listed-keys:10'),
+      ...testsIn('packages/client/src', 'calls/guarded-transaction:15 values/atomic:6 values/listed-keys:10'),
       ...testsIn('packages/quorate/src', 'blocked-lock:2 contract/calls:648 contract/write-order:6 embedded-order:30'),
       ...testsIn('packages/quorate/src', 'quorate:53'),
       ...testsIn('packages/recipes/src', 'cache:30 fastify-session:14 keyv:4 pubsub:16 queue:107 queue/controls:34'),
@@ -83,7 +107,7 @@ export const releases: readonly Release[] = [
       'sessions and cached values stay available while the leader is killed',
     ],
     renamed: { ...publicValues, ...publicOpen },
-    exceptions: [],
+    exceptions: [...earlyUpdateClaims, ...earlyTransactionClaims],
   },
   {
     version: '0.14.0',
@@ -165,7 +189,7 @@ export const releases: readonly Release[] = [
         'packages/client/src',
         'atomically:29 auth:4 client:36 election:8 lease:26 login:10 mirror:3 mutex:15',
       ),
-      ...testsIn('packages/client/src', 'session:7 txn:5 value-updates:18 watch:44 with-lock:18'),
+      ...testsIn('packages/client/src', 'session:7 txn:5 value-updates:16 watch:44 with-lock:18'),
       ...testsIn('packages/quorate/src', 'auth:1 await-using:4 fake-timers:3 ports:23 quorate:59 shared:10 standby:2'),
       ...testsIn('packages/quorate/src', 'tracing:6'),
       ...testsIn('packages/recipes/src', 'cache:19 queue:36 queue/tracing:1 rate-limiter:8'),
@@ -182,6 +206,7 @@ export const releases: readonly Release[] = [
     ],
     renamed: { ...ttlMessage, ...oneClockReading, ...orderedValues, ...spaceAdvice, ...socketServer },
     exceptions: [
+      ...earlyUpdateClaims,
       {
         test: 'add leaves a reserve for workers, unless the backlog is small',
         failure: 'instead of rejecting',

@@ -4,6 +4,7 @@
  * attempts each. This affects only performance, because every commit still validates its reads.
  */
 import { type Clock, Deferred, type Key, unlessAborted } from '@quorate/base';
+import type { Limits } from '../common/time-limits.ts';
 import { GuardedTransaction } from './guarded-transaction.ts';
 import { type ClaimClient, type GuardedWrite, StarvationGuard } from './starvation-guard.ts';
 
@@ -49,8 +50,8 @@ export class ConflictQueues {
   }
 
   /** Starts a transaction that is protected likewise. */
-  guardTransaction(client: ClaimClient): GuardedTransaction {
-    return new GuardedTransaction(this.#guard, client, this.#prefix);
+  guardTransaction(client: ClaimClient, limits: Limits): GuardedTransaction {
+    return new GuardedTransaction(this.#guard, client, this.#prefix, limits);
   }
 
   /** Waits for all transactions queued on any of the keys. Rejects with the signal's reason. */

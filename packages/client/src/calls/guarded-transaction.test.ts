@@ -1,7 +1,8 @@
 /** Simulates transactions of clients with unequal latencies, on virtual time. */
-import { sleep } from '@quorate/base';
-import { expect, test } from 'vitest';
+import { SeededRandom, sleep } from '@quorate/base';
+import { describe, expect, test } from 'vitest';
 import type { Client } from '../client.ts';
+import type { Limits } from '../common/time-limits.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import type { AtomicTransaction } from '../values/atomic.ts';
 import { atomically } from '../values/atomically.ts';
@@ -90,18 +91,16 @@ test.each<[string, number, Operation, Operation]>([
   expect(cluster.leases.size).toBe(0);
 });
 
-/** Starts a transaction that loses `n` twice, and then runs `third` while it has the claim. */
-function starve(
-  cluster: MiniCluster,
-  client: Client,
-  third: () => Promise<unknown>,
-  timeoutMs?: number,
-): Promise<void> {
+/** When a transaction without limits makes its claim, if its attempts take no time. */
+const claimMs = 100;
+
+/** Starts a transaction that loses `n` until it starves, and then runs `last` while it has the claim. */
+function starve(cluster: MiniCluster, client: Client, last: () => Promise<unknown>, timeoutMs?: number): Promise<void> {
   let runs = 0;
   const body = async ({ json }: AtomicTransaction): Promise<void> => {
     await json.get('n');
-    if (++runs <= 2) cluster.put('n', '0');
-    else if (runs === 3) await third();
+    if (++runs <= 16) cluster.put('n', '0');
+    else if (runs === 17) await last();
   };
   return atomically(client, body, { timeoutMs });
 }
@@ -125,40 +124,126 @@ test('a nested transaction waits once for the claim of the outer one, and then i
     for (let i = 0; i < 20; i++) await increments('n')(client, i).then(() => sleep(cluster.clock, 10));
   };
   await cluster.clock.settle(starve(cluster, client, nested));
-  expect([cluster.state, cluster.clock.nowMs()]).toEqual([{ n: '20' }, 20 * 10 + 1_000]);
+  expect([cluster.state, cluster.clock.nowMs()]).toEqual([{ n: '20' }, claimMs + 20 * 10 + 1_000]);
 });
 
 test('a transaction waits for a claim for only half of its timeout', async () => {
   const cluster = new MiniCluster();
   void starve(cluster, cluster.client(), hang);
-  await cluster.clock.run(0);
+  await cluster.clock.run(claimMs);
   const client = cluster.client();
   for (let i = 0; i < 12; i++) {
     await cluster.clock.run(10);
     await cluster.clock.settle(atomically(client, (atomic) => increment(atomic, ['n']), { timeoutMs: 100 }));
   }
   expect(cluster.state).toEqual({ n: '12' });
-  expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(12 * 10 + 50);
+  expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(claimMs + 12 * 10 + 50);
+});
+
+const { signal } = new AbortController();
+
+describe.each<[string, (client: Client, change: () => Promise<number>, limits: Limits) => Promise<unknown>]>([
+  ['an update', (client, change, limits) => client.json.update('n', change, limits)],
+  [
+    'a transaction',
+    (client, change, limits) =>
+      atomically(client, async ({ json }) => json.put('n', await json.get('n').then(change)), limits),
+  ],
+])('%s', (_, write) => {
+  test.for<[string, Limits, number]>([
+    ['no limits', {}, 1_000],
+    ['a signal', { signal }, 100],
+    ['a signal and a timeout', { signal, timeoutMs: 600 }, 300],
+    ['a signal and an infinite timeout', { signal, timeoutMs: Number.POSITIVE_INFINITY }, 1_000],
+  ])('with %s limits its wait for a claim', async ([, limits, waitMs]) => {
+    const cluster = new MiniCluster();
+    const { clock } = cluster;
+    void starve(cluster, cluster.client(), hang);
+    await clock.run(claimMs);
+    const client = cluster.client();
+    const durationsMs: number[] = [];
+    for (let i = 0; i < 12; i++) {
+      await clock.run(10);
+      const startMs = clock.nowMs();
+      await clock.settle(write(client, async () => i, limits));
+      durationsMs.push(clock.nowMs() - startMs);
+    }
+    expect(Math.max(...durationsMs)).toBe(waitMs);
+  });
+
+  test.for<[number, number, Limits]>([
+    [16, 10, {}],
+    [5, 100, {}],
+    [2, 600, {}],
+    [5, 100, { timeoutMs: 60_000 }],
+    [3, 50, { timeoutMs: 600 }],
+    [4, 50, { signal }],
+  ])('claims after %i lost attempts of %i ms with %o', async ([conflicts, attemptMs, limits]) => {
+    const cluster = new MiniCluster();
+    let runs = 0;
+    const change = async (): Promise<number> => {
+      await sleep(cluster.clock, attemptMs);
+      if (cluster.leases.size === 0) cluster.put('n', String(++runs));
+      return runs;
+    };
+    await cluster.clock.settle(write(cluster.client(), change, limits));
+    expect(runs).toBe(conflicts);
+  });
+});
+
+const grantCountOf = ({ network }: MiniCluster): number =>
+  network.seen.filter(({ path }) => path.endsWith('LeaseGrant')).length;
+
+test('a busy key builds no backlog at a load that retries alone can serve', async () => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  const durationsMs: number[] = [];
+  const sell = async (seed: number): Promise<unknown> => {
+    const [client, random] = [clientOf(cluster, 5), new SeededRandom(seed)];
+    const sales: Promise<unknown>[] = [];
+    for (let i = 0; i < 100; i++) {
+      await sleep(clock, 24 + random.below(48));
+      const startMs = clock.nowMs();
+      sales.push(increments('n')(client, i).then(() => durationsMs.push(clock.nowMs() - startMs)));
+    }
+    return Promise.all(sales);
+  };
+  await clock.settle(Promise.all([1, 2, 3].map(sell)));
+  expect([cluster.state, grantCountOf(cluster)]).toEqual([{ n: '300' }, 0]);
+  expect(Math.max(...durationsMs)).toBeLessThan(200);
+});
+
+test("time in the client's own queue does not make a transaction starve", async () => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  const client = cluster.client();
+  const loseTwice = (lastAttemptMs: number): Promise<void> => {
+    let runs = 0;
+    return atomically(client, async ({ json }) => {
+      await json.get('n');
+      await (++runs <= 2 ? cluster.put('n', '0') : sleep(clock, lastAttemptMs));
+    });
+  };
+  await clock.settle(Promise.all([loseTwice(800), loseTwice(0)]));
+  expect([clock.nowMs(), grantCountOf(cluster)]).toEqual([800, 0]);
 });
 
 test.for([
-  [undefined, 100],
-  [Number.POSITIVE_INFINITY, 1_000],
-])('with a signal and timeoutMs: %s, a transaction waits for a claim for %i ms', async ([timeoutMs, waitMs]) => {
+  [claimMs - 1, 16, 0],
+  [claimMs + 1, 17, 1],
+])('a fast transaction that is aborted after %i ms has run %i times and made %i claims', async ([abortMs, ...made]) => {
   const cluster = new MiniCluster();
-  const { clock } = cluster;
-  void starve(cluster, cluster.client(), hang);
-  await clock.run(0);
-  const client = cluster.client();
-  const { signal } = new AbortController();
-  const durationsMs: number[] = [];
-  for (let i = 0; i < 12; i++) {
-    await clock.run(10);
-    const startMs = clock.nowMs();
-    await clock.settle(atomically(client, (atomic) => increment(atomic, ['n']), { signal, timeoutMs }));
-    durationsMs.push(clock.nowMs() - startMs);
-  }
-  expect(Math.max(...durationsMs)).toBe(waitMs);
+  const controller = new AbortController();
+  let runs = 0;
+  const body = async ({ json }: AtomicTransaction): Promise<void> => {
+    await json.get('n');
+    await (++runs <= 16 ? cluster.put('n', '0') : hang());
+  };
+  const aborted = atomically(cluster.client(), body, { signal: controller.signal, timeoutMs: 60_000 }).catch(() => {});
+  await cluster.clock.run(abortMs!);
+  controller.abort();
+  await cluster.clock.settle(Promise.all([aborted, sleep(cluster.clock, claimMs)]));
+  expect([runs, grantCountOf(cluster), cluster.leases.size]).toEqual([...made, 0]);
 });
 
 test('a slow transaction that has crashed delays an update for three of its attempts', async () => {
@@ -176,24 +261,28 @@ test('a slow transaction that has crashed delays an update for three of its atte
   expect(clock.nowMs()).toBe(2_000 + 3_000);
 });
 
-test('an update with a timeout ends the wait of the untimed one ahead of it', async () => {
+test.for<[string, Limits]>([
+  ['a timeout', { timeoutMs: 200 }],
+  ['a signal', { signal }],
+])('an update with %s ends the wait of the untimed one ahead of it', async ([, limits]) => {
   const cluster = new MiniCluster();
   const { clock } = cluster;
   void starve(cluster, cluster.client(), hang);
-  await clock.run(0);
+  await clock.run(claimMs);
   const client = cluster.client();
   const calls: Promise<unknown>[] = [];
   for (let i = 0; i < 40; i++, await clock.run(10))
-    calls.push(client.json.update<number>('n', (n = 0) => n + 1, { timeoutMs: i < 20 ? undefined : 100 }));
+    calls.push(client.json.update<number>('n', (n = 0) => n + 1, i < 20 ? {} : limits));
   await clock.settle(Promise.all(calls));
   expect(cluster.state).toEqual({ n: '40' });
+  expect(clock.nowMs()).toBeLessThanOrEqual(claimMs + 40 * 10 + 100);
 });
 
 test('transactions that conflict after a wait for a claim do not wait again until their timeout', async () => {
   const cluster = new MiniCluster();
   const { clock } = cluster;
   void starve(cluster, cluster.client(), hang);
-  await clock.run(0);
+  await clock.run(claimMs);
   const client = cluster.client();
   const body = (atomic: AtomicTransaction) => increment(atomic, ['n']).then(() => sleep(clock, 30));
   const calls: Promise<unknown>[] = [];
@@ -223,14 +312,14 @@ test('a transaction whose attempts become slower still gets its turn', async () 
 test('an update waits for a claim for only half of its timeout', async () => {
   const cluster = new MiniCluster();
   void starve(cluster, cluster.client(), hang);
-  await cluster.clock.run(0);
+  await cluster.clock.run(claimMs);
   const { json } = cluster.client();
   for (let i = 0; i < 12; i++) {
     await cluster.clock.run(10);
     await cluster.clock.settle(json.update<number>('n', (count = 0) => count + 1, { timeoutMs: 100 }));
   }
   expect(cluster.state).toEqual({ n: '12' });
-  expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(12 * 10 + 50);
+  expect(cluster.clock.nowMs()).toBeGreaterThanOrEqual(claimMs + 12 * 10 + 50);
 });
 
 test('a transaction that loses to plain puts does not delay the other keys of its directory', async () => {
@@ -238,13 +327,13 @@ test('a transaction that loses to plain puts does not delay the other keys of it
   let runs = 0;
   void atomically(cluster.client(), async ({ json }) => {
     await json.get('p/hot');
-    if (++runs > 20) await hang();
+    if (++runs > 40) await hang();
     cluster.put('p/hot', '0');
   });
-  await cluster.clock.run(0);
+  await cluster.clock.run(claimMs);
   const client = clientOf(cluster, 5);
   for (let i = 0; i < 80; i++) await cluster.clock.settle(increments('p/other')(client, i));
-  expect([runs, cluster.clock.nowMs()]).toEqual([21, 80 * 20]);
+  expect([runs, cluster.clock.nowMs()]).toEqual([41, claimMs + 80 * 20]);
 });
 
 test('a transaction claims every key that it keeps losing, with one request for each', async () => {
@@ -252,12 +341,11 @@ test('a transaction claims every key that it keeps losing, with one request for 
   let runs = 0;
   void atomically(cluster.client(), async ({ json }) => {
     await json.getMany(manyKeys);
-    if (++runs > 8) await hang();
+    if (++runs > 22) await hang();
     for (const key of manyKeys) cluster.put(key, '0');
   });
-  await cluster.clock.run(0);
-  const grants = cluster.network.seen.filter(({ path }) => path.endsWith('LeaseGrant'));
-  expect([cluster.leases.size, grants.length]).toEqual([manyKeys.length, manyKeys.length]);
+  await cluster.clock.run(claimMs);
+  expect([cluster.leases.size, grantCountOf(cluster)]).toEqual([manyKeys.length, manyKeys.length]);
 });
 
 test('a transaction whose callback hangs releases its claim at its timeout', async () => {

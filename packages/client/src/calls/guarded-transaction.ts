@@ -3,8 +3,10 @@
  * run. It chooses the claims that a transaction honors, and those that it makes when it keeps
  * losing. See docs/internals/atomically.md.
  */
-import type { Key } from '@quorate/base';
-import { type ClaimClient, conflictsMax, type GuardedWrite, type StarvationGuard } from './starvation-guard.ts';
+import { type Key, sleep } from '@quorate/base';
+import type { Limits } from '../common/time-limits.ts';
+import { isStarving, lostLimitMsOf, waitLimitMsOf } from './contention-limits.ts';
+import type { ClaimClient, GuardedWrite, StarvationGuard } from './starvation-guard.ts';
 
 /** What made an attempt fail, as far as the client can tell. */
 export interface ConflictCause {
@@ -14,8 +16,13 @@ export interface ConflictCause {
   readonly moved: readonly Key[];
 }
 
-/** The conflicts after which the narrower claims have evidently not reached the writer that wins. */
-const conflictsForDirectories = 16;
+/**
+ * A transaction makes no claim until its age is this share of the time that it can lose, or 100 ms
+ * by default. Fast attempts would otherwise interrupt the winner every few milliseconds.
+ */
+const claimAgeShare = 1 / 5;
+/** The conflicts while starving after which the narrower claims have evidently not reached the writer that wins. */
+const conflictsForDirectories = 15;
 /** A commit honors the claims on this many of its keys, of its prefixes and of its directories. */
 const honoredMax = 16;
 /** A transaction makes up to this many claims. Each is a write. */
@@ -29,30 +36,35 @@ export class GuardedTransaction {
   readonly #guard: StarvationGuard;
   readonly #client: ClaimClient;
   readonly #namespace: Key;
+  readonly #limits: Limits;
   readonly #startedMs: number;
   /** By the name of the claim. */
   readonly #writes = new Map<Key, GuardedWrite>();
   readonly #claimed = new Set<Key>();
   #conflicts = 0;
+  /** The conflicts since the transaction began to starve, including the one at which it did. */
+  #starvingConflicts = 0;
+  /** Time spent behind other transactions of this client, against which a claim does not help. */
+  #queuedMs = 0;
   #attemptStartedMs: number;
   #lastAttemptMs = Number.POSITIVE_INFINITY;
-  #hasEnded = false;
 
-  constructor(guard: StarvationGuard, client: ClaimClient, namespace: Key) {
+  constructor(guard: StarvationGuard, client: ClaimClient, namespace: Key, limits: Limits) {
     this.#guard = guard;
     this.#client = client;
     this.#namespace = namespace;
+    this.#limits = limits;
     this.#startedMs = client.clock.nowMs();
     this.#attemptStartedMs = this.#startedMs;
   }
 
   /** Returns whether the next commit must call {@link yieldToStarving}. One that is itself starving never waits, so waits cannot form a cycle. */
   mayHaveToYield(): boolean {
-    return this.#conflicts < conflictsMax && this.#guard.commits.takes(this.#client.clock.nowMs());
+    return this.#starvingConflicts === 0 && this.#guard.commits.takes(this.#client.clock.nowMs());
   }
 
-  /** Waits before a commit while another writer has priority, for at most `waitMaxMs`. */
-  async yieldToStarving(written: readonly Key[], prefixes: readonly Key[], waitMaxMs: number): Promise<void> {
+  /** Waits before a commit while another writer has priority. */
+  async yieldToStarving(written: readonly Key[], prefixes: readonly Key[]): Promise<void> {
     const directories = this.#directoryNames(written, 'directory');
     if (written.length > honoredMax) directories.push(...this.#directoryNames(written, 'large'));
     const writes = [
@@ -64,29 +76,36 @@ export class GuardedTransaction {
       return;
     }
     this.#guard.commits.recordContention(this.#client.clock.nowMs());
-    await this.untimed(Promise.all(writes.map((write) => write.yieldToStarving(waitMaxMs))));
+    const waitMaxMs = waitLimitMsOf(this.#limits, this.#ageMs);
+    await this.#untimed(Promise.all(writes.map((write) => write.yieldToStarving(waitMaxMs))));
   }
 
-  /** Excludes a wait for other writers from the duration of the attempt, which determines the TTL of its claims. */
-  async untimed<T>(waiting: Promise<T>): Promise<T> {
+  /** Excludes the wait for a turn in the client's own queue from the time that the transaction has lost. */
+  async queued<T>(waiting: Promise<T>): Promise<T> {
     const startMs = this.#client.clock.nowMs();
-    const result = await waiting;
-    this.#attemptStartedMs += this.#client.clock.nowMs() - startMs;
+    const result = await this.#untimed(waiting);
+    this.#queuedMs += this.#client.clock.nowMs() - startMs;
     return result;
   }
 
-  /** Records a failed attempt, which read the ranges under `prefixes`. */
-  conflict({ modified, moved }: ConflictCause, prefixes: readonly Key[]): void {
+  /** Records a failed attempt, which read the ranges under `prefixes`, and claims priority if the transaction starves. */
+  async conflict({ modified, moved }: ConflictCause, prefixes: readonly Key[], signal: AbortSignal): Promise<void> {
     const nowMs = this.#client.clock.nowMs();
     // A single slow attempt may be due to an outage, but two in a row show that the callback has become slower.
     const attemptMs = Math.min(this.#lastAttemptMs, nowMs - this.#attemptStartedMs);
     this.#lastAttemptMs = nowMs - this.#attemptStartedMs;
     this.#attemptStartedMs = nowMs;
     this.#guard.commits.recordContention(nowMs);
-    if (++this.#conflicts < conflictsMax || this.#hasEnded) return;
+    const lostLimitMs = lostLimitMsOf(this.#limits);
+    if (!isStarving(++this.#conflicts, this.#ageMs - this.#queuedMs, lostLimitMs)) return;
+    this.#starvingConflicts += 1;
+    const pauseMs = claimAgeShare * lostLimitMs - this.#ageMs;
+    if (pauseMs > 0) await this.#untimed(sleep(this.#client.clock, pauseMs, signal));
+    // An aborted call has already released its claims.
+    signal.throwIfAborted();
     const unclaimed = modified.filter((key) => !this.#claimed.has(this.#namespace + key));
     this.#addClaims(this.#narrowNames(unclaimed, [...modified, ...moved], prefixes));
-    if (this.#conflicts >= conflictsForDirectories) {
+    if (this.#starvingConflicts >= conflictsForDirectories) {
       this.#addClaims(this.#directoryNames([...unclaimed, ...moved], 'directory'));
       // Only a plain write or a large commit misses the claim on its key, so the other commits need not wait.
       this.#addClaims(this.#directoryNames(modified, 'large'));
@@ -96,9 +115,20 @@ export class GuardedTransaction {
 
   /** Releases the claims. Later calls do nothing. */
   end(): void {
-    this.#hasEnded = true;
     for (const write of this.#writes.values()) write.end();
     this.#writes.clear();
+  }
+
+  get #ageMs(): number {
+    return this.#client.clock.nowMs() - this.#startedMs;
+  }
+
+  /** Excludes a wait from the duration of the attempt, which determines the TTL of its claims. */
+  async #untimed<T>(waiting: Promise<T>): Promise<T> {
+    const startMs = this.#client.clock.nowMs();
+    const result = await waiting;
+    this.#attemptStartedMs += this.#client.clock.nowMs() - startMs;
+    return result;
   }
 
   /** Names the prefixes that contain one of `contained`, and then `keys`. A key's name is the one that `update` uses. */

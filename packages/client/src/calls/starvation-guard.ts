@@ -17,6 +17,7 @@ import { Semaphore } from '../common/semaphore.ts';
 import { within } from '../common/time-limits.ts';
 import type { CallOptions } from './call-options.ts';
 import { CommitSampler } from './commit-sampler.ts';
+import { isStarving } from './contention-limits.ts';
 
 /** The part of a client that claims need. */
 export interface ClaimClient {
@@ -35,8 +36,6 @@ export interface GuardOptions {
   readonly checkIntervalMs?: number;
 }
 
-/** Consecutive conflicts after which a writer claims priority. */
-export const conflictsMax = 2;
 /**
  * A claim lasts for this many of its holder's attempts: the others need up to `writesPerCheck`
  * writes to notice it, and then wait for up to half of its TTL.
@@ -211,14 +210,15 @@ export class GuardedWrite {
       void this.#check().finally(() => this.#earlyChecks.release());
   }
 
-  /** Records a failed attempt. */
-  conflict(): void {
+  /** Records a failed attempt, and claims priority if the write starves. */
+  conflict(lostLimitMs: number): void {
     const nowMs = this.#client.clock.nowMs();
     this.#attemptMinMs = Math.min(this.#attemptMinMs, nowMs - this.#attemptStartedMs);
     this.#attemptStartedMs = nowMs;
     this.#conflicts += 1;
     this.#contention.countedSinceMs = Number.POSITIVE_INFINITY;
-    if (this.#conflicts >= conflictsMax) this.#claim(attemptsPerClaim * this.#attemptMinMs);
+    if (isStarving(this.#conflicts, nowMs - this.#startedMs, lostLimitMs))
+      this.#claim(attemptsPerClaim * this.#attemptMinMs);
   }
 
   /** Requests priority unless this write has it already. Each request is a write, and a transaction can have many claims. */

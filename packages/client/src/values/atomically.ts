@@ -78,8 +78,7 @@ export async function atomically<T, Kind extends string = 'real'>(
     // Reads are always safe to retry.
     const reading: CallOptions = retry === 'never' ? { ...call, retry: 'safe' } : call;
     const keys = [...new Set(prefetch.map(keyOf))];
-    const waitMaxMs = waitLimitOf(space, parsed);
-    const run: TransactionRun<T> = { body, isolation, prefetch: keys, call, reading, waitMaxMs };
+    const run: TransactionRun<T> = { body, isolation, prefetch: keys, call, reading, limits: parsed };
     // The callback may be blocked on something that ignores the signal. Its writes are then
     // discarded.
     return readOnly ? runReadOnly(space, run) : unlessAborted(runUntilCommitted(space, run), signal);
@@ -94,9 +93,6 @@ const atomicNames: OptionTable<AtomicOptions> = {
   ...limitNames,
 };
 
-/** The longest wait for a claim if the call's signal may stand for a short timeout. */
-const signalWaitMs = 100;
-
 /** The parsed arguments of a call. */
 interface TransactionRun<T> {
   readonly body: (atomic: AtomicTransaction) => T | Promise<T>;
@@ -104,15 +100,8 @@ interface TransactionRun<T> {
   readonly prefetch: readonly Key[];
   readonly call: CallOptions & { readonly signal: AbortSignal };
   readonly reading: CallOptions;
-  /** Returns how long a commit may wait for other writers now. */
-  readonly waitMaxMs: () => number;
-}
-
-/** All waits of a call end in the first half of its timeout, because waiters then conflict with each other. */
-function waitLimitOf({ clock }: Space, { timeoutMs, signal }: Limits): () => number {
-  if (timeoutMs === undefined) return () => (signal === undefined ? Number.POSITIVE_INFINITY : signalWaitMs);
-  const untilMs = clock.nowMs() + timeoutMs / 2;
-  return () => untilMs - clock.nowMs();
+  /** The caller's own limits. The signal of `call` exists even if the caller passed none. */
+  readonly limits: Limits;
 }
 
 async function runReadOnly<T>(space: Space, { body, prefetch, call, reading }: TransactionRun<T>): Promise<T> {
@@ -126,9 +115,9 @@ async function runReadOnly<T>(space: Space, { body, prefetch, call, reading }: T
 }
 
 async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promise<T> {
-  const { body, isolation, prefetch, call, reading, waitMaxMs } = run;
+  const { body, isolation, prefetch, call, reading, limits } = run;
   const { signal } = call;
-  const guard = space.kv.turns.guardTransaction(space);
+  const guard = space.kv.turns.guardTransaction(space, limits);
   let turn: Turn | undefined;
   let failed: Attempt | undefined;
   const release = (): void => {
@@ -143,14 +132,14 @@ async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promi
         known = emptySnapshot;
         continue;
       }
-      if (guard.mayHaveToYield()) await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes, waitMaxMs());
+      if (guard.mayHaveToYield()) await guard.yieldToStarving(attempt.writtenKeys, attempt.prefixes);
       const conflict = await attempt.commit(call);
       if (conflict === undefined) return value.returned;
-      guard.conflict(attempt.causeOf(conflict, failed), attempt.prefixes);
+      await guard.conflict(attempt.causeOf(conflict, failed), attempt.prefixes, signal);
       failed = attempt;
       known = conflict;
       if (turn !== undefined) continue;
-      turn = await guard.untimed(space.kv.turns.take(attempt.keys, { clock: space.clock, signal }));
+      turn = await guard.queued(space.kv.turns.take(attempt.keys, { clock: space.clock, signal }));
       // A callback that hangs must not delay other transactions after its timeout.
       signal.addEventListener('abort', release);
       if (turn.hasWaited) known = await fetchSnapshot(space, [...conflict.pairs.keys()], reading);

@@ -179,17 +179,18 @@ describe('Values.update', () => {
 
   test.each([
     { latenciesMs: [1, 2, 2], options: {} },
-    { latenciesMs: [1, 2, 2], options: { ttl: 60 } },
+    // Each of the 16 attempts before a claim also grants and revokes the lease for the TTL.
+    { latenciesMs: [1, 2, 2], options: { ttl: 60 }, roundTripsMax: 70 },
     { latenciesMs: [1, 1, 2, 3, 20], options: {} },
     { latenciesMs: [100, 150, 150], options: {} },
     { latenciesMs: [100, 100], options: { ttl: 60 } },
     { latenciesMs: [350, 450], options: { ttl: 600 } },
     { latenciesMs: [1_000, 1_500, 1_500], options: {} },
-  ])('no writer of a hot key starves: %o', async ({ latenciesMs, options }) => {
+  ])('no writer of a hot key starves: %o', async ({ latenciesMs, options, roundTripsMax = 40 }) => {
     const cluster = new MiniCluster();
     const { clock } = cluster;
     const slowestRoundTripMs = 2 * Math.max(...latenciesMs);
-    const untilMs = 80 * slowestRoundTripMs;
+    const untilMs = 2 * roundTripsMax * slowestRoundTripMs;
     const results: number[] = [];
     const writers = latenciesMs.map(async (latencyMs) => {
       const { json } = withLatency(cluster, cluster.client(), latencyMs).namespace('app/');
@@ -204,7 +205,7 @@ describe('Values.update', () => {
       return longestMs;
     });
     const longestMs = await clock.settle(Promise.all(writers));
-    expect(Math.max(...longestMs)).toBeLessThan(40 * slowestRoundTripMs);
+    expect(Math.max(...longestMs)).toBeLessThan(roundTripsMax * slowestRoundTripMs);
     expect(new Set(results).size).toBe(results.length);
     expect(cluster.state).toEqual({ 'app/n': String(results.length) });
     // Watchers see nothing but the updates, and every claim was released.
@@ -249,7 +250,7 @@ describe('Values.update', () => {
     const crashing = cluster.client();
     let runs = 0;
     void crashing.json.update<number>('n', () => {
-      if (++runs > 2) return new Promise<never>(() => {});
+      if (++runs > 16) return new Promise<never>(() => {});
       cluster.put('n', '0');
       return 1;
     });

@@ -8,6 +8,7 @@ import { Deferred, isThenable, type Key, keyFromBytes, keyToBytes, TransientMap,
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { callerAccess } from '../calls/caller-access.ts';
+import { lostLimitMsOf, waitLimitMsOf } from '../calls/contention-limits.ts';
 import type { GuardedWrite } from '../calls/starvation-guard.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
@@ -40,6 +41,8 @@ interface PendingUpdate<Base> {
   readonly context: AsyncResource;
   readonly ttl: number | undefined;
   readonly timeoutMs: number | undefined;
+  readonly signal: AbortSignal | undefined;
+  readonly startedMs: number;
   /** Also rejects when the caller stops waiting. */
   readonly done: Deferred<Base>;
   /** True if the caller has stopped waiting, so the update can be skipped. */
@@ -135,11 +138,13 @@ export class ValueUpdates<Base> {
       context: new AsyncResource('QuorateUpdate'),
       ttl,
       timeoutMs: limits.timeoutMs,
+      signal: limits.signal,
+      startedMs: this.#space.clock.nowMs(),
       done: new Deferred(),
       isAbandoned: false,
     };
     const { promise } = waiting.done;
-    this.#add(waiting);
+    this.#add(waiting, waiting.startedMs);
     if (limits.timeoutMs === undefined && limits.signal === undefined) return promise;
     try {
       return await within(this.#space, limits, (signal) => unlessAborted(promise, signal));
@@ -150,7 +155,7 @@ export class ValueUpdates<Base> {
     }
   }
 
-  #add(waiting: PendingUpdate<Base>, known?: KeyState): void {
+  #add(waiting: PendingUpdate<Base>, nowMs: number, known?: KeyState): void {
     this.#scope ??= queueScopeOf(this.#space, this.#codec);
     const { queues, prefix } = this.#scope;
     // An empty key is invalid, and must not share the queue of the key that equals the prefix.
@@ -158,7 +163,7 @@ export class ValueUpdates<Base> {
     const queue = this.#ownQueues?.get(fullKey) ?? queues.get(fullKey);
     if (queue !== undefined) {
       queue.updates.push(waiting);
-      if (waiting.timeoutMs !== undefined) queue.write?.limitWait(waiting.timeoutMs / 2);
+      queue.write?.limitWait(waitLimitMsOf(waiting, nowMs - waiting.startedMs));
       return;
     }
     const begun = { fullKey, updates: [waiting], listedIn: queues };
@@ -177,7 +182,8 @@ export class ValueUpdates<Base> {
     const others = changes.filter(({ owner }) => owner !== this);
     // If each new queue read the key, an update would wait a round trip for every slow change ahead of it.
     const known = { ...current, isFresh: false };
-    for (const update of [...others, ...queue.updates.splice(0)]) update.owner.#add(update, known);
+    const nowMs = this.#space.clock.nowMs();
+    for (const update of [...others, ...queue.updates.splice(0)]) update.owner.#add(update, nowMs, known);
   }
 
   async #work(key: Key, queue: Queue<Base>, known?: KeyState): Promise<void> {
@@ -211,7 +217,9 @@ export class ValueUpdates<Base> {
     batch.queue.write = guard;
     refill(batch);
     try {
-      const hasWaited = await guard.yieldToStarving(shortestTimeoutMs(batch.changes) / 2);
+      const nowMs = this.#space.clock.nowMs();
+      const waitMaxMs = minOf(batch.changes, (update) => waitLimitMsOf(update, nowMs - update.startedMs));
+      const hasWaited = await guard.yieldToStarving(waitMaxMs);
       if (hasWaited) refill(batch);
       for (let current = hasWaited ? undefined : known; ; ) {
         const call = longestTimeout(batch.changes);
@@ -239,7 +247,7 @@ export class ValueUpdates<Base> {
           settle(changes, outcomes);
           return { value, revision: response.revision, isFresh: false };
         }
-        guard.conflict();
+        guard.conflict(minOf(batch.changes, lostLimitMsOf));
         // The response may be older than the updates that join now.
         current = { ...stateOf(response.responses[0]!.responseRange!.kvs), isFresh: !refill(batch) };
       }
@@ -356,11 +364,8 @@ function refill<Base>(batch: Batch<Base>): boolean {
   return added.length > 0;
 }
 
-function shortestTimeoutMs(updates: readonly Pick<Limits, 'timeoutMs'>[]): number {
-  return updates.reduce(
-    (shortest, { timeoutMs = shortest }) => Math.min(shortest, timeoutMs),
-    Number.POSITIVE_INFINITY,
-  );
+function minOf<T>(items: readonly T[], valueFor: (item: T) => number): number {
+  return items.reduce((min, item) => Math.min(min, valueFor(item)), Number.POSITIVE_INFINITY);
 }
 
 function stateOf([kv]: readonly KeyValue[]): KeyState {

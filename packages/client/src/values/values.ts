@@ -264,11 +264,13 @@ export class Values<Base> {
    * other namespace objects compete with it instead, so reuse one object if `change` waits for I/O.
    * It must not return a buffer that the updates of other keys reuse.
    *
-   * To keep the process closest to the leader from winning every race, an update that loses twice
-   * in a row claims priority. Other processes then delay their updates of that key until it has
-   * succeeded. That delay is limited to the time that eight of its attempts take, but the limit is
-   * at least 1 second and at most 60 seconds. A claim needs no extra permission, and works on etcd.
-   * `atomically` honors it too, but `put` does not, and so can starve an update.
+   * To keep the process closest to the leader from winning every race, an update that keeps
+   * losing claims priority: after 16 conflicts, or after two once it has lost 500 ms or 25% of its
+   * timeout. Other processes then delay their updates of that key until it has succeeded. That delay
+   * is limited to the time that eight of its attempts take, but the limit is at least 1 second and at
+   * most 60 seconds. An update waits for at most half of its `timeoutMs`, or 100 ms if it has only a
+   * `signal`. A claim needs no extra permission, and works on etcd. `atomically` honors it too, but
+   * `put` does not, and so can starve an update.
    *
    * @example
    * ```ts
