@@ -35,6 +35,8 @@ export class Dialer {
   dials = 0;
   /** Number of consecutive failed dials. */
   misses = 0;
+  /** Number of those that timed out. */
+  timeouts = 0;
   /** Number of consecutive failures of dials and calls. */
   failures = 0;
   /** Monotonic time at which the backoff ends. It is in the past for a healthy endpoint. */
@@ -58,6 +60,7 @@ export class Dialer {
 
   resetBackoff(): void {
     this.misses = 0;
+    this.timeouts = 0;
     this.failures = 0;
     this.downUntilMs = 0;
   }
@@ -72,6 +75,10 @@ export class Connection {
   dialId = 0;
   /** Number of flights that had begun when a call or a stream last got a response. Probes do not count. */
   flightsAtResponse = 0;
+  /** Start time of the first call or probe. */
+  firstUsedMs: number | undefined;
+  /** Whether it outlasts the timeouts of calls while it is new. */
+  hasGrace = false;
   readonly #probes: Probes | undefined;
   #state: ConnectionState = 'serving';
   /** Start time of the first call or probe since the last response, or undefined if there was none. */
@@ -123,6 +130,7 @@ export class Connection {
   expectResponse(nowMs: number): void {
     const { bytesRead } = this.channel;
     if ((this.#pendingSinceMs !== undefined && bytesRead === this.#bytesRead) || !this.channel.isConnected) return;
+    this.firstUsedMs ??= nowMs;
     this.#pendingSinceMs = nowMs;
     this.#bytesRead = bytesRead;
   }

@@ -199,6 +199,7 @@ export abstract class EndpointPool {
     if (connection.state === 'retired' || this.isClosed) return;
     dialer.lastDial = outcome;
     dialer.misses = outcome === 'connected' ? 0 : dialer.misses + 1;
+    if (outcome !== 'refused') dialer.timeouts = outcome === 'connected' ? 0 : dialer.timeouts + 1;
     // A call that finds no other endpoint will report the reason.
     if (outcome === 'refused') this.#backOff(dialer);
     if (outcome === 'timedOut') this.failed(connection, error);

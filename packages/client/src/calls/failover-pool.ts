@@ -42,6 +42,10 @@ const silenceMaxMs = 4_000;
 /** Most elections are over by then. */
 const firstTrialAfterMs = 2_000;
 const trialIntervalMaxMs = 10_000;
+/** Time for a check to judge a new connection, from its first call or probe. */
+const graceMs = 5_000;
+/** Trials that race an endpoint's dials until it is connected. A slow member also pays for abandoned handshakes. */
+const racesMax = 2;
 
 export class FailoverPool extends EndpointPool {
   readonly #options: FailoverOptions;
@@ -81,13 +85,14 @@ export class FailoverPool extends EndpointPool {
     this.#schedule();
   }
 
-  timedOut(connection: Connection, { sentMs, sequence }: Flight): void {
+  timedOut(connection: Connection, { kind, sentMs, sequence }: Flight): void {
+    this.doubt(connection);
+    if (connection.hasGrace && this.#isNew(connection)) return;
     // A faulty connection may still respond to probes. It is therefore also replaced if no call or
-    // stream has had a response on it since this call began, unless a known outage explains that.
-    const isUnexplained = connection.state === 'serving' && this.#outage === undefined;
+    // stream has had a response on it since this call began, unless an outage or a parked call explains that.
+    const isUnexplained = kind !== 'parked' && connection.state === 'serving' && this.#outage === undefined;
     if (connection.isSilentSince(sentMs)) this.stalled(connection);
     else if (isUnexplained && connection.flightsAtResponse <= sequence) this.#replace(connection);
-    this.doubt(connection);
   }
 
   /** Replaces the connection, and keeps calls off the others until they respond. */
@@ -120,7 +125,7 @@ export class FailoverPool extends EndpointPool {
     const connection = dialer.connection ?? this.#open(dialer);
     dialer.connection = connection;
     // The dial that timed out continues, but it may have reached a frozen member.
-    if (dialer.lastDial === 'timedOut' && connection.probes !== undefined) {
+    if (dialer.lastDial === 'timedOut' && dialer.timeouts <= racesMax && connection.probes !== undefined) {
       void this.#dialTrial(dialer).then((trial) => trial && this.#decide(trial, !dialer.isConnected));
     }
     return connection.connect(this.#options.dialTimeoutMs, undefined);
@@ -131,9 +136,17 @@ export class FailoverPool extends EndpointPool {
     const channel = open(dialer.endpoint, isTrial);
     const probes = this.dialers.includes(dialer) ? new Probes(channel, dialTimeoutMs) : undefined;
     const connection = new Connection(dialer, channel, probes);
-    if (dialer.connection !== undefined && connection.probes !== undefined) connection.mark('avoided');
+    if (dialer.connection !== undefined && connection.probes !== undefined) {
+      connection.mark('avoided');
+      // A first redial may lead back to the faulty member, and a further timeout leaves it sooner than a check.
+      connection.hasGrace = isTrial || this.#isNew(dialer.connection);
+    }
     this.connections.add(connection);
     return connection;
+  }
+
+  #isNew({ firstUsedMs }: Connection): boolean {
+    return firstUsedMs === undefined || this.clock.nowMs() - firstUsedMs < graceMs;
   }
 
   /** Returns false if the connection is already replaced or being dialed. */

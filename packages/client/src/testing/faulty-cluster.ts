@@ -1,5 +1,5 @@
 /** Members and connections with network faults, below the production channel and on a manual clock. */
-import { SeededRandom } from '@quorate/base';
+import { SeededRandom, type Timer } from '@quorate/base';
 import {
   emptyBytes,
   HealthCheckResponse,
@@ -26,16 +26,23 @@ export type MemberFault = 'leaderless' | 'oneWay' | 'silent' | 'vanished' | 'not
 
 type CallOptions = Parameters<ChannelConnection['open']>[2];
 
+interface Dial {
+  readonly client: Client;
+  readonly endpoint: string;
+  readonly isTrial: boolean;
+}
+
 const notServing = HealthCheckResponse.encode({ status: 2 });
 const pollMs = 10;
+const connectTimeoutMs = 20_000;
 const keepalive = { intervalMs: 10_000, timeoutMs: 6_000 };
 
 export class FaultyCluster {
   readonly clock: VirtualClock = new VirtualClock();
   readonly client: Client;
   readonly faults: Map<string, MemberFault> = new Map();
-  /** Endpoints that are balancers, each with a function that picks the member of a new connection. */
-  readonly balancers: Map<string, () => string> = new Map();
+  /** Endpoints that are balancers or names, each with a function that picks the member of a new connection. */
+  readonly balancers: Map<string, (isTrial: boolean) => string> = new Map();
   readonly connections: FaultyConnection[] = [];
   /** The requests that reached a member, in order. */
   readonly requests: { readonly endpoint: string; readonly method: string; readonly bytes: Buffer }[] = [];
@@ -45,22 +52,52 @@ export class FaultyCluster {
   isTokenExpired = false;
   /** Additional duration of each handshake. */
   handshakeMs = 0;
+  /** Time that an endpoint spends on each handshake. It performs one at a time, even if the client has left. */
+  handshakeWorkMs = 0;
+  roundTripMs = 1;
+  /** True parks every Lock RPC. */
+  isLockBusy = false;
   /** True emulates a proxy that picks a member for each request. */
   balancesRequests = false;
   /** True emulates etcd 3.4, which serves a linearizable `MemberList` without its leader. */
   listsMembersLocally = false;
+  readonly #endpoints: readonly string[];
+  /** The time until which each endpoint is busy with handshakes, or paused. */
+  readonly #busyUntilMs = new Map<string, number>();
+  #clients = 0;
 
   constructor(endpoints: readonly string[]) {
+    this.#endpoints = endpoints;
+    this.client = this.addClient();
+  }
+
+  addClient(): Client {
     const { clock } = this;
-    this.client = new Client({
-      endpoints,
+    const client: Client = new Client({
+      endpoints: this.#endpoints,
       clock,
-      random: new SeededRandom(1),
-      transport: (endpoint) => {
-        const connect = (events: ConnectionEvents) => new FaultyConnection(this, endpoint.text, events);
+      random: new SeededRandom(++this.#clients),
+      transport: (endpoint, isTrial = false) => {
+        const connect = (events: ConnectionEvents) =>
+          new FaultyConnection(this, { client, endpoint: endpoint.text, isTrial }, events);
         return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });
       },
     });
+    return client;
+  }
+
+  /** Delays all calls and handshakes for `durationMs`. */
+  pause(durationMs: number): void {
+    for (const connection of this.connections) connection.stall(durationMs);
+    for (const endpoint of this.#endpoints) this.occupy(endpoint, durationMs);
+  }
+
+  /** Queues work at an endpoint, and returns the time until it is done. */
+  occupy(endpoint: string, workMs: number): number {
+    const nowMs = this.clock.nowMs();
+    const doneMs = Math.max(this.#busyUntilMs.get(endpoint) ?? 0, nowMs) + workMs;
+    this.#busyUntilMs.set(endpoint, doneMs);
+    return doneMs - nowMs;
   }
 
   /** Connects to all endpoints, and leaves the round robin at the first. */
@@ -77,24 +114,38 @@ export class FaultyCluster {
 
 export class FaultyConnection implements ChannelConnection {
   readonly events: ConnectionEvents;
+  readonly dial: Dial;
+  /** True if the handshake completed before the client left. */
+  wasEstablished = false;
   isFinished = false;
   readonly #cluster: FaultyCluster;
   readonly #pickMember: () => string;
   readonly #endpoint: string;
   readonly #calls = new Set<(status: RpcStatus, end: CallEnd) => void>();
+  readonly #connectTimer: Timer;
   #messagesRead = 0;
   #isTrickling = false;
   /** The deliveries that a stall has delayed. */
   #backlog: (() => void)[] | undefined;
 
-  constructor(cluster: FaultyCluster, endpoint: string, events: ConnectionEvents) {
+  constructor(cluster: FaultyCluster, dial: Dial, events: ConnectionEvents) {
+    const { endpoint, isTrial } = dial;
+    this.dial = dial;
     this.#cluster = cluster;
-    this.#pickMember = () => cluster.balancers.get(endpoint)?.() ?? endpoint;
+    this.#pickMember = () => cluster.balancers.get(endpoint)?.(isTrial) ?? endpoint;
     this.#endpoint = this.#pickMember();
     this.events = events;
     cluster.connections.push(this);
-    if (cluster.handshakeMs === 0) this.#deliver(events.onReady);
-    else cluster.clock.after(cluster.handshakeMs, () => this.#deliver(events.onReady));
+    this.#connectTimer = cluster.clock.after(connectTimeoutMs, () => this.close());
+    const establish = (): void => {
+      if (this.isFinished) return;
+      this.#connectTimer.cancel();
+      this.wasEstablished = true;
+      events.onReady();
+    };
+    const handshakeMs = cluster.occupy(endpoint, cluster.handshakeWorkMs) + cluster.handshakeMs;
+    if (handshakeMs === 0) this.#deliver(establish);
+    else cluster.clock.after(handshakeMs, () => this.#deliver(establish));
   }
 
   get bytesRead(): number | undefined {
@@ -132,7 +183,7 @@ export class FaultyConnection implements ChannelConnection {
     const deadline = timeoutMs === undefined ? undefined : clock.after(timeoutMs, expire);
     const serve = (bytes: Buffer): void => {
       const fault = method === 'MemberList' && this.#cluster.listsMembersLocally ? undefined : faults.get(member);
-      if (!this.#calls.has(end)) return;
+      if (!this.#calls.has(end) || (method === 'Lock' && this.#cluster.isLockBusy)) return;
       if (path === openSessionMethod.path && !hasSessions) end({ code: Status.UNIMPLEMENTED, message: 'unknown' });
       else if (fault === 'leaderless' && metadata?.['hasleader'] === 'true')
         end({ code: Status.UNAVAILABLE, message: kvErrors.noLeader.message });
@@ -171,18 +222,20 @@ export class FaultyConnection implements ChannelConnection {
   }
 
   finish(): void {
+    this.#connectTimer.cancel();
     this.isFinished = true;
   }
 
   close(): void {
-    this.isFinished = true;
+    this.finish();
     this.events.onClosed('lost', undefined);
     for (const end of [...this.#calls]) end({ code: Status.UNAVAILABLE, message: 'lost' }, 'lost');
   }
 
   #deliver(arrive: () => void): void {
     if (this.#backlog !== undefined) this.#backlog.push(arrive);
-    else if (this.#cluster.faults.get(this.#endpoint) !== 'vanished') this.#cluster.clock.after(1, arrive);
+    else if (this.#cluster.faults.get(this.#endpoint) !== 'vanished')
+      this.#cluster.clock.after(this.#cluster.roundTripMs, arrive);
   }
 }
 

@@ -1,0 +1,148 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import type { Client } from '../client.ts';
+import { rejection } from '../testing/fake-client.ts';
+import { FaultyCluster } from '../testing/faulty-cluster.ts';
+
+const all = ['a:1', 'b:1', 'c:1'];
+const calls = {
+  get: (client: Client, timeoutMs: number) => client.kv.get('k', {}, { timeoutMs }),
+  put: (client: Client, timeoutMs: number) => client.kv.put('k', 'v', {}, { timeoutMs }),
+  lock: (client: Client, timeoutMs: number) => client.rpc.lock.lock({}, { timeoutMs }),
+};
+
+/** Starts a call at each interval, without waiting for the previous one. Returns the times at which calls fail. */
+function keepCalling({ clock }: FaultyCluster, intervalMs: number, call: () => Promise<unknown>): number[] {
+  const failuresMs: number[] = [];
+  const next = (): void => {
+    call().catch(() => failuresMs.push(clock.nowMs()));
+    clock.after(intervalMs, next);
+  };
+  next();
+  return failuresMs;
+}
+
+test('the number of dials per endpoint is bounded, whatever the calls do', async () => {
+  const durationMs = 40_000;
+  const caller = fc.record({
+    kind: fc.constantFrom('get', 'put', 'lock'),
+    intervalMs: fc.integer({ min: 200, max: 2_000 }),
+    timeoutMs: fc.constantFrom(20, 100, 300, 1_000, 4_500, 60_000),
+  });
+  const scenario = fc.record({
+    endpoints: fc.subarray(all, { minLength: 1 }),
+    callersOfClients: fc.array(fc.array(caller, { minLength: 1, maxLength: 3 }), { minLength: 1, maxLength: 3 }),
+    roundTripMs: fc.constantFrom(1, 50, 200),
+    handshakeWorkMs: fc.constantFrom(0, 300, 1_500, 5_000, 30_000),
+    pauseMs: fc.integer({ min: 0, max: 15_000 }),
+  });
+  const property = fc.asyncProperty(scenario, async ({ endpoints, callersOfClients, pauseMs, ...network }) => {
+    const cluster = Object.assign(new FaultyCluster(endpoints), network, { isLockBusy: true, handshakeWorkMs: 0 });
+    const clients = callersOfClients.map(() => cluster.addClient());
+    await cluster.clock.settle(Promise.all(clients.map((client) => client.kv.get('k'))));
+    const firstDials = cluster.connections.length;
+    cluster.handshakeWorkMs = network.handshakeWorkMs;
+    cluster.pause(pauseMs);
+    for (const [i, client] of clients.entries())
+      for (const { kind, intervalMs, timeoutMs } of callersOfClients[i]!)
+        keepCalling(cluster, intervalMs, () => calls[kind](client, timeoutMs));
+    await cluster.clock.run(durationMs);
+
+    const redials = cluster.connections.slice(firstDials);
+    for (const client of clients) {
+      for (const endpoint of endpoints) {
+        const dials = redials.filter(({ dial }) => dial.client === client && dial.endpoint === endpoint);
+        const established = dials.filter(({ wasEstablished }) => wasEstablished).length;
+        // The pause can cost a replacement and a trial. After that, every other connection lasts for its grace period.
+        expect(established).toBeLessThanOrEqual(2 + (2 * durationMs) / 5_000);
+        // A dial is raced twice, and otherwise repeated only when the transport gives up.
+        expect(dials.length).toBeLessThanOrEqual(1 + 3 * (established + 1) + durationMs / 20_000);
+      }
+    }
+  });
+  await fc.assert(property, { numRuns: 20 });
+});
+
+test('a member with a backlog of handshakes recovers from a pause', async () => {
+  const cluster = new FaultyCluster(['a:1']);
+  const { clock, connections } = cluster;
+  const clients = Array.from({ length: 15 }, () => cluster.addClient());
+  await clock.settle(Promise.all(clients.map((client) => client.kv.get('k'))));
+  cluster.handshakeWorkMs = 1_000;
+  cluster.pause(6_000);
+  const failuresMs = clients.map((client) => keepCalling(cluster, 4_000, () => calls.get(client, 2_000)));
+  await clock.run(120_000);
+  expect(failuresMs.flat().filter((timeMs) => timeMs > 80_000)).toEqual([]);
+  expect(connections.length).toBeLessThanOrEqual(5 * clients.length);
+});
+
+test('a call outlasts a long outage in which no dial completes', async () => {
+  const { clock, client, faults } = new FaultyCluster(['a:1']);
+  faults.set('a:1', 'vanished');
+  clock.after(300_000, () => faults.clear());
+  expect((await clock.outcome(calls.get(client, 600_000))).status).toBe('fulfilled');
+});
+
+test('refused dials do not use up the races against a dial that reaches a frozen member', async () => {
+  const { clock, client, faults, balancers, connections } = new FaultyCluster(['x:1']);
+  faults.set('a:1', 'vanished');
+  balancers.set('x:1', () => {
+    const dial = connections.length;
+    if (dial < 3) clock.after(1, () => connections[dial]!.close());
+    return dial <= 3 ? 'a:1' : 'b:1';
+  });
+  expect((await clock.outcome(calls.get(client, 6_000))).status).toBe('fulfilled');
+});
+
+test.each(['vanished', 'leaderless', 'oneWay'] as const)(
+  'a busy client with short timeouts leaves the first address of a name, whose member is %s',
+  async (fault) => {
+    const cluster = new FaultyCluster(['name:1']);
+    cluster.balancers.set('name:1', (isTrial) => (isTrial ? 'b:1' : 'a:1'));
+    cluster.roundTripMs = 40;
+    const { clock, client, faults } = await cluster.connect();
+    await clock.run(5_000);
+    faults.set('a:1', fault);
+    const failuresMs = keepCalling(cluster, 20, () => calls.get(client, 1_000));
+    await clock.run(15_000);
+    expect(failuresMs.filter((timeMs) => timeMs > 15_000)).toEqual([]);
+  },
+);
+
+test('a short pause costs two redials, even if a handshake takes longer than the timeout of a call', async () => {
+  const cluster = await new FaultyCluster(['a:1']).connect();
+  await cluster.clock.run(5_000);
+  Object.assign(cluster, { roundTripMs: 100, handshakeMs: 1_400 });
+  cluster.pause(1_200);
+  const failuresMs = keepCalling(cluster, 25, () => calls.get(cluster.client, 1_000));
+  await cluster.clock.run(15_000);
+  expect([failuresMs.filter((timeMs) => timeMs > 11_000), cluster.connections.length]).toEqual([[], 3]);
+});
+
+test('the first timeout replaces a dropped connection, including a replacement after its grace period', async () => {
+  const { clock, client, connections } = await new FaultyCluster(['a:1']).connect();
+  for (let drops = 1; drops <= 3; drops++, await clock.run(5_000)) {
+    connections.at(-1)!.stall();
+    await rejection(clock, calls.get(client, 300));
+    await clock.settle(calls.get(client, 300));
+    expect(connections).toHaveLength(1 + drops);
+  }
+});
+
+test('timeouts leave a first redial that has reached the faulty member again', async () => {
+  const cluster = new FaultyCluster(['x:1']);
+  cluster.balancers.set('x:1', () => (cluster.connections.length < 2 ? 'a:1' : 'b:1'));
+  const { clock, client, faults } = await cluster.connect();
+  await clock.run(5_000);
+  faults.set('a:1', 'oneWay');
+  const outcomes = [];
+  for (let i = 0; i < 4; i++, await clock.run(100)) outcomes.push((await clock.outcome(calls.get(client, 300))).status);
+  expect(outcomes).toEqual(['rejected', 'rejected', 'rejected', 'fulfilled']);
+});
+
+test('timeouts of the Lock RPC close no connection that responds to probes', async () => {
+  const cluster = await new FaultyCluster(all).connect();
+  cluster.isLockBusy = true;
+  for (let i = 0; i < 4; i++) await rejection(cluster.clock, calls.lock(cluster.client, 4_500));
+  expect(cluster.connections.map(({ isFinished }) => isFinished)).toEqual([false, false, false]);
+});
