@@ -1,4 +1,4 @@
-/** Tests the size of a listing's pages, and the error of a compacted scan, on real etcd. */
+/** Tests the size of a listing's pages, and a compacted scan, on real etcd. */
 import { Client, KvError } from 'quorate';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { EtcdProcess, etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';
@@ -39,10 +39,25 @@ describe.each(etcdsToCompare())('etcd $version', needsEtcd, (installation) => {
     await text.putAll(['k/1', 'k/2', 'k/3'].map((key) => [key, '']));
     const scan = text.scan('k/', { reverse, pageKeys: 1 });
     await scan.next();
-    await client.kv.compact((await text.save('other', ''))!);
+    await client.kv.compact((await text.save('k/2', 'changed'))!);
     const error = await scan.next().catch((reason: unknown) => reason);
     expect(error).toBeInstanceOf(KvError);
     expect(error).toMatchObject({ code: 'compacted', message: expect.stringContaining(`after: '${after}'`) });
     expect([...(await text.map('k/', { reverse, after })).keys()]).toEqual(rest);
   });
+
+  test.each([false, true])(
+    'a scan with reverse: %s survives compactions of the keys that it has read',
+    async (reverse) => {
+      const { text } = client.namespace('migrated/');
+      const keys = ['k/1', 'k/2', 'k/3', 'k/4', 'k/5'];
+      await text.putAll(keys.map((key) => [key, 'old']));
+      const scanned: [string, string][] = [];
+      for await (const entry of text.scan('k/', { reverse, pageKeys: 2 })) {
+        scanned.push(entry);
+        await client.kv.compact((await text.save(entry[0], 'new'))!);
+      }
+      expect(scanned).toEqual((reverse ? keys.toReversed() : keys).map((key) => [key, 'old']));
+    },
+  );
 });

@@ -1,10 +1,12 @@
-/** Reads a range of keys in pages, in either direction and at one revision. */
-import type { RangeResponse } from '@quorate/proto';
+/** Reads a range of keys in pages, in either direction and as of one revision. See docs/internals/typed-ranges.md. */
+import type { RangeResponse, ResponseHeader } from '@quorate/proto';
 import type { ResponseWithHeader } from '../calls/api.ts';
 import { boundedPage } from '../calls/bounded-page.ts';
 import type { CallOptions } from '../calls/call-options.ts';
 import { isTooLarge } from '../common/error-kinds.ts';
 import { type KeySpan, spanAfter } from '../kv/key-span.ts';
+import { areFromDifferentClusters } from '../watches/store-check.ts';
+import { isCompacted } from './range-follower.ts';
 import { holdRevision } from './revision-hold.ts';
 import type { Space } from './space.ts';
 
@@ -17,6 +19,11 @@ export interface PageOptions {
   readonly pageKeys: number;
   /** Also bounds the size of a page in bytes, so that any page can have fewer than `pageKeys`. */
   readonly boundsBytes?: boolean;
+  /**
+   * Continues at a later revision after a compaction, if the unread keys are unchanged. Not for a caller
+   * that also watches or reads other keys at the revision.
+   */
+  readonly survivesCompaction?: boolean;
   /** Maximum total number of keys. Default: 0, for no limit. */
   readonly limit?: number;
   readonly reverse?: boolean;
@@ -25,7 +32,19 @@ export interface PageOptions {
 
 type Page = ResponseWithHeader<RangeResponse>;
 
+/** What the latest page showed of the store. */
+interface Checkpoint {
+  readonly header: ResponseHeader;
+  readonly unreadKeys: number;
+}
+
 export const defaultPageKeys = 1_000;
+/** How often one page checks the unread keys after a compaction. It then fails with `compacted`. */
+const checksMax = 3;
+/** How many pages beyond its limit a read may check. With more, it fails with `compacted`. */
+const extraPagesMax = 100;
+/** A store that advances this far between two pages may have been restored with `--bump-revision`. */
+const revisionJumpMin = 1_000_000;
 
 /** The position of a paginated read. A caller that may pause between pages needs {@link pagesOf}. */
 export class PageCursor {
@@ -39,6 +58,8 @@ export class PageCursor {
   #remainingKeys: number;
   /** The size of the largest page since one was too large. */
   #largestBytes = 0;
+  #checkpoint: Checkpoint | undefined;
+  readonly #storeReplacedAtMs: number | undefined;
 
   constructor(space: Space, options: PageOptions, call: CallOptions) {
     this.#space = space;
@@ -48,6 +69,7 @@ export class PageCursor {
     this.#revision = options.revision;
     this.#pageKeys = options.pageKeys;
     this.#remainingKeys = options.limit || Number.POSITIVE_INFINITY;
+    this.#storeReplacedAtMs = space.kv.storeReplacement?.atMs;
   }
 
   get hasMore(): boolean {
@@ -60,7 +82,56 @@ export class PageCursor {
   }
 
   /** Reads the next page. Requires {@link hasMore}, and that the previous page has arrived. */
-  async next(): Promise<Page> {
+  next(): Promise<Page> {
+    const checkpoint = this.#checkpoint;
+    if (checkpoint === undefined || this.#options.survivesCompaction !== true) return this.#read();
+    return this.#readAcrossCompactions(checkpoint);
+  }
+
+  async #readAcrossCompactions(checkpoint: Checkpoint): Promise<Page> {
+    let compacted: unknown;
+    for (let checks = 0; checks <= checksMax; checks++) {
+      try {
+        if (checks > 0 && !(await this.#advanceIfUnchanged(checkpoint))) break;
+        return await this.#read();
+      } catch (error) {
+        if (!isCompacted(error)) throw error;
+        compacted = error;
+      }
+    }
+    throw compacted;
+  }
+
+  /** Moves to the current revision and returns true if the unread range is the same there. */
+  async #advanceIfUnchanged({ header, unreadKeys }: Checkpoint): Promise<boolean> {
+    const pageKeys = this.#pageKeys;
+    if (unreadKeys - this.#remainingKeys > extraPagesMax * (pageKeys || defaultPageKeys)) return false;
+    const keys = new PageCursor(
+      this.#space,
+      { span: this.#unread!, revision: 0, pageKeys, keysOnly: true },
+      this.#call,
+    );
+    let revision = 0;
+    for (let expectedKeys = unreadKeys; keys.hasMore; ) {
+      const page = await keys.next();
+      // Older keys are a subset of the expected ones, so an equal count means that none was deleted.
+      const isSame = page.count === expectedKeys && page.kvs.every((kv) => kv.modRevision <= this.#revision);
+      if (!isSame || this.#mayBeRestored(header, page.header)) return false;
+      expectedKeys -= page.kvs.length;
+      revision ||= page.header.revision;
+    }
+    this.#revision = revision;
+    return true;
+  }
+
+  /** A restored store has old mod revisions for other values. It can keep the cluster ID, and reach the same term. */
+  #mayBeRestored(before: ResponseHeader, now: ResponseHeader): boolean {
+    const isReplaced = this.#space.kv.storeReplacement?.atMs !== this.#storeReplacedAtMs;
+    const hasJumped = now.revision - before.revision >= revisionJumpMin;
+    return isReplaced || hasJumped || areFromDifferentClusters(before, now) || before.raftTerm !== now.raftTerm;
+  }
+
+  async #read(): Promise<Page> {
     const { reverse = false, keysOnly = false, boundsBytes = false } = this.#options;
     const span = this.#unread!;
     const limit = Math.min(this.#pageKeys, this.#remainingKeys);
@@ -75,7 +146,7 @@ export class PageCursor {
       if (!isTooLarge(error) || limit === 1) throw error;
       // A limit of 0 requests all keys.
       this.#pageKeys = limit > 0 && Number.isFinite(limit) ? Math.ceil(limit / 4) : defaultPageKeys;
-      return this.next();
+      return this.#read();
     }
     if (this.#pageKeys !== this.#options.pageKeys) this.#regrow(page);
     const last = page.kvs.at(-1);
@@ -83,6 +154,7 @@ export class PageCursor {
     const isLast = !page.more || last === undefined || this.#remainingKeys <= 0;
     this.#unread = isLast ? undefined : spanAfter(span, last.key, reverse);
     if (!isLast && this.#revision === 0) this.#revision = page.header.revision;
+    this.#checkpoint = { header: page.header, unreadKeys: page.count - page.kvs.length };
     return page;
   }
 

@@ -91,7 +91,8 @@ export function parseListing(what: 'scan' | 'keys', prefix: Bytes, given: ScanOp
   const limit = parseLimit(options.limit);
   const call = resolveCallOptions(options, undefined) ?? noOptions;
   const boundsBytes = options.pageKeys === undefined;
-  return { span, revision, pageKeys, boundsBytes, limit, reverse, keysOnly: what === 'keys', onInvalid, call };
+  const keysOnly = what === 'keys';
+  return { span, revision, pageKeys, boundsBytes, survivesCompaction: true, limit, reverse, keysOnly, onInvalid, call };
 }
 
 export async function readMap<Value>(

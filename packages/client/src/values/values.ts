@@ -381,8 +381,8 @@ export class Values<Base> {
   /**
    * Iterates over the keys under `prefix` in key order. It reads them in pages at one revision, so
    * the range can be of any size. An unfinished iterator delays the compaction of that revision
-   * until it is closed or garbage collected. If it is compacted anyway, the `compacted` error names
-   * the key to pass as `after`.
+   * until it is closed or garbage collected. If it is compacted anyway, the scan continues if its
+   * unread keys are unchanged. Otherwise, the `compacted` error names the key to pass as `after`.
    */
   scan<Value extends Base = Base>(
     prefix: Bytes,
