@@ -65,12 +65,12 @@ test.for([false, true])('a long list is complete and in order, with thread: %s',
   expect(list).toMatchObject({ count: 605, more: true });
 });
 
-test('a scan gets a page that fits in one response, so that concurrent scans take turns', async () => {
+test('a scan gets small pages in both directions, even if a large one would fit in the free memory', async () => {
   const { db } = await startMeasured(() => 100e6);
   await Promise.all(Array.from({ length: 45 }, (_, i) => db.kv.put(`key/${i}`, Buffer.alloc(1e6))));
   const get = vi.spyOn(db.kv, 'get');
-  await db.bytes.scan('key/').next();
-  expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([45]);
+  for (const reverse of [false, true]) for await (const _ of db.bytes.scan('key/', { reverse })) break;
+  expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([5, 5]);
 });
 
 test('a scan that does not fit in one response gets small pages', async () => {

@@ -4,10 +4,10 @@
 export const boundedPageHeader = 'quorate-bounded-page';
 
 /**
- * A member adds no further slice to a page of this size. A smaller size would save memory, but a
- * scan that fits in one page cannot be interrupted by a compaction.
+ * A member sends a page of up to this size whole, and only the start of a larger one. A smaller size
+ * would save memory, but a scan that fits in one page cannot be interrupted by a compaction.
  */
 export const pageTargetBytes: number = 32 * 1024 * 1024;
 
-/** The largest page that the transport accepts. It leaves space for a member's last slice, of up to 8 MiB and one value. */
+/** The largest page that the transport accepts. Members of 0.15.0 exceed the target by up to 8 MiB and one value. */
 export const pageBytesMax: number = 2 * pageTargetBytes;

@@ -16,22 +16,35 @@ test.each(kinds)('%s: a page is bounded in bytes, even after small values', asyn
 
   const scanned: string[] = [];
   for await (const [key] of db.bytes.scan('k/', { reverse: true, requireLeader: true })) scanned.push(key);
+  const descendingKeys = get.mock.settledResults[0]!.value.kvs.length;
+  expect(get.mock.settledResults.filter(({ type }) => type === 'rejected')).toEqual([]);
+  get.mockClear();
   expect(scanned).toEqual(keys.toReversed());
   const scan = db.bytes.scan('k/');
   expect((await scan.next()).value?.[0]).toBe(keys[0]);
   await scan.return();
 
-  const pageSizes = get.mock.settledResults.map(({ value }) => value?.kvs?.length ?? 0);
   expect(get.mock.settledResults.filter(({ type }) => type === 'rejected')).toEqual([]);
-  expect(Math.max(...pageSizes)).toBeLessThanOrEqual(10 + (40 * 2 ** 20) / valueBytes + 1);
+  // The slice that reaches 4 MiB has up to 8 MiB if a worker reads it.
+  const largeKeysMax = Math.ceil((12 * 2 ** 20) / valueBytes) + 1;
+  expect(descendingKeys).toBeLessThanOrEqual(largeKeysMax);
+  expect(get.mock.settledResults[0]!.value.kvs.length).toBeLessThanOrEqual(10 + largeKeysMax);
   get.mockClear();
   await db.bytes.map('k/', { limit: 55 });
   expect(get).toHaveBeenCalledOnce();
 
-  const short = db.bytes.scan('k/', { limit: 40 });
-  await short.next();
-  await db.kv.compact((await db.text.save('other', ''))!);
+  for (const reverse of [false, true]) {
+    get.mockClear();
+    const short = db.bytes.scan('k/', { end: keys[40]!, reverse });
+    await short.next();
+    await short.return();
+    expect(get.mock.settledResults[0]!.value.kvs.length, 'a page of 30 MB stays whole').toBe(40);
+  }
+
+  const long = db.bytes.scan('k/');
+  await long.next();
+  await db.kv.compact((await db.text.save(keys[0]!, ''))!);
   let entries = 1;
-  for await (const _ of short) entries++;
-  expect(entries, 'a scan of 30 MB survives a compaction').toBe(40);
+  for await (const _ of long) entries++;
+  expect(entries, 'a scan survives a compaction').toBe(keys.length);
 });

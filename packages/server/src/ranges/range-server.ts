@@ -5,7 +5,7 @@
 import { isPointRead, measureRange, ResponseLimit, rangeResponse, readonlyTxnResponse } from '@quorate/apply';
 import { type Clock, finishSteps } from '@quorate/base';
 import { boundedPageHeader, pageTargetBytes } from '@quorate/client/internal';
-import type { Store } from '@quorate/mvcc';
+import type { RangeRest, Store } from '@quorate/mvcc';
 import {
   encodeRangeResponse,
   KeyValue,
@@ -55,8 +55,8 @@ const splitPageBytes = 4 * 1024 * 1024;
 interface ListPlan {
   /** The size of the rows, if they must be read as a whole list. */
   readonly wholeBytes?: number;
-  /** The size at which the response ends early. Default: it does not. */
-  readonly endBytes?: number;
+  /** The size of the largest response that is sent whole. A larger one ends early. Default: none does. */
+  readonly pageBytesMax?: number;
 }
 
 export class RangeServer {
@@ -123,13 +123,13 @@ export class RangeServer {
     reserved?.expectPieces();
     const reader = new RangeReader(read.view, request, reserved?.bytesMax);
     const plan = reserved && (yield* this.#reserve(read, request, reserved));
-    const { wholeBytes, endBytes = Number.POSITIVE_INFINITY } = plan ?? unmeasuredPlan(read.call);
+    const { wholeBytes, pageBytesMax } = plan ?? pagePlan(read.call, pageTargetBytes);
     const startedMs = clock.nowMs();
     yield* reader.count();
     const head = reader.head(headers.prefix());
     const response =
       wholeBytes === undefined
-        ? yield* this.#readSlices(read, reader, head, reserved, endBytes)
+        ? yield* this.#readSlices(read, reader, head, reserved, pageBytesMax)
         : [yield* readWholeList(reader, head, wholeBytes)];
     if (!Array.isArray(response)) {
       reply.encoded(response);
@@ -150,14 +150,13 @@ export class RangeServer {
     const memory = reserved.memory.account.isEmbedded ? this.#scarceMemory : undefined;
     const bytesMax = Math.max(reserved.bytesMax, memory?.idleResponseBytesMax ?? 0);
     const rowBytes = yield* measureRange(view, request, measuredKeysMax, bytesMax);
-    // Embedded callers take turns for whole pages. With partial ones, all of them would hold results at the same time.
-    const pageBytesMax = reserved.memory.account.isEmbedded ? bytesMax : pageTargetBytes;
     // A page that will end early reserves its slices as it reads them.
-    if (rowBytes > pageBytesMax && isBoundedPage(call)) return { endBytes: splitPageBytes };
+    if (rowBytes > Math.min(bytesMax, pageTargetBytes) && isBoundedPage(call)) return { pageBytesMax: 0 };
     const isWhole = memory !== undefined && rowBytes > sliceLimits.sizeBytesMax;
     if (isWhole) reserved.bytesMax = bytesMax;
     reserved.reserve(rowBytes, 'final');
-    if (!isWhole) return reserved.memory.account.isEmbedded ? {} : unmeasuredPlan(call);
+    // Only a page that could not be measured, such as a descending one, may still end early.
+    if (!isWhole) return rowBytes > 0 ? {} : pagePlan(call, Math.min(reserved.bytesMax, pageTargetBytes));
     yield* waitForFreeMemory(memory, this.#options.clock, rowBytes);
     return { wholeBytes: rowBytes };
   }
@@ -168,10 +167,11 @@ export class RangeServer {
     reader: RangeReader,
     head: Buffer,
     reserved: ReservedReply<RangeResponse> | undefined,
-    endBytes: number,
+    pageBytesMax: number | undefined,
   ): ReadSteps<Buffer | Buffer[]> {
     const threads = this.#scarceMemory === undefined ? this.#options.listThreads : undefined;
     const pieces = [head];
+    let isWhole = false;
     for (let bytes = 0; ; yield) {
       const { rest } = reader;
       const slice = reader.select();
@@ -186,7 +186,9 @@ export class RangeServer {
         reserved?.reserve(bytes + reader.sorterBytes, 'growing');
       }
       if (reader.isDone) return [...pieces, reader.tail()];
-      if (bytes >= endBytes && reader.rest !== undefined) return [...pieces, reader.earlyTail()];
+      if (pageBytesMax === undefined || isWhole || bytes < splitPageBytes || reader.rest === undefined) continue;
+      isWhole = fitsIn(read, reader.rest, pageBytesMax - bytes);
+      if (!isWhole) return [...pieces, reader.earlyTail()];
     }
   }
 
@@ -215,8 +217,14 @@ export class RangeServer {
   }
 }
 
-function unmeasuredPlan(call: ReadCall | undefined): ListPlan {
-  return isBoundedPage(call) ? { endBytes: pageTargetBytes } : {};
+function pagePlan(call: ReadCall | undefined, pageBytesMax: number): ListPlan {
+  return isBoundedPage(call) ? { pageBytesMax } : {};
+}
+
+/** Returns true if the index shows, within one turn, that the rows take at most `bytesMax`. */
+function fitsIn({ view }: SlicedRead, rows: RangeRest, bytesMax: number): boolean {
+  const { rest, sizeBytes } = view.locate(rows, { keysMax: measuredKeysMax, sizeBytesMax: bytesMax });
+  return rest === undefined && sizeBytes <= bytesMax;
 }
 
 function isBoundedPage(call: ReadCall | undefined): boolean {
