@@ -1,6 +1,7 @@
 /**
  * Keeps a full copy of a range of keys current. After a reload, it reports only the differences.
  */
+import { type Key, keyFromBytes, keyToBytes } from '@quorate/base';
 import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
@@ -11,10 +12,9 @@ import type { Space } from './space.ts';
 
 /** Receives the initial keys, then each change once. */
 export interface KeyCopy {
-  /** Called with each key that is read or written, even if its text and revision are already known. */
-  checkKey?(key: Buffer): void;
   put(kv: KeyValue): void;
-  delete(key: string, revision: number): void;
+  /** `key` is the text of `bytes`, which several binary keys can share. */
+  delete(key: string, revision: number, bytes: Buffer): void;
   /** Called whenever the copy is consistent at one revision: after a load and after each update. */
   complete(): void;
   /** Called after each load. Keys that came and went since the previous state are not reported. */
@@ -25,8 +25,8 @@ export class LiveRange extends RangeFollower {
   readonly #space: Space;
   readonly #copy: KeyCopy;
   readonly #options: RangeFollowerOptions;
-  /** The mod revision of each key. */
-  readonly #revisions = new Map<string, number>();
+  /** The mod revision of each key, by its bytes. */
+  readonly #revisions = new Map<Key, number>();
 
   constructor(space: Space, copy: KeyCopy, options: RangeFollowerOptions) {
     super(space, { load: (call) => this.#readPages(call), apply: (events) => this.#apply(events) }, options);
@@ -46,7 +46,7 @@ export class LiveRange extends RangeFollower {
         for (const key of this.#revisions.keys()) this.#revisions.set(key, 0);
       first ??= header;
       for (const kv of kvs) {
-        gone.delete(kv.key.toString());
+        gone.delete(keyFromBytes(kv.key));
         this.#put(kv);
       }
     }
@@ -58,21 +58,22 @@ export class LiveRange extends RangeFollower {
 
   #apply(events: readonly WatchEvent[]): void {
     for (const { type, kv } of events) {
-      if (type === EventEventType.DELETE) this.#delete(kv.key.toString(), kv.modRevision);
+      if (type === EventEventType.DELETE) this.#delete(keyFromBytes(kv.key), kv.modRevision);
       else this.#put(kv);
     }
     this.#copy.complete();
   }
 
   #put(kv: KeyValue): void {
-    this.#copy.checkKey?.(kv.key);
-    const key = kv.key.toString();
+    const key = keyFromBytes(kv.key);
     if (this.#revisions.get(key) === kv.modRevision) return;
     this.#revisions.set(key, kv.modRevision);
     this.#copy.put(kv);
   }
 
-  #delete(key: string, revision: number): void {
-    if (this.#revisions.delete(key)) this.#copy.delete(key, revision);
+  #delete(key: Key, revision: number): void {
+    if (!this.#revisions.delete(key)) return;
+    const bytes = keyToBytes(key);
+    this.#copy.delete(bytes.toString(), revision, bytes);
   }
 }

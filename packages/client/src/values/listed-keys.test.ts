@@ -67,6 +67,28 @@ test('a key whose value is skipped collides with nothing', async () => {
   await warningsOf(async () => expect((await client.json.map('k/', { onInvalid() {} })).size).toBe(1));
 });
 
+test.for([
+  ['before', ['{', '{', '1']],
+  ['after', ['1', '{', '{']],
+] as const)('follow ignores the keys that it skips %s a valid one with their text', async ([, values]) => {
+  const cluster = new MiniCluster();
+  const keys = values.map((_, i) => keyOf(0x80 + i));
+  cluster.apply(values.map((value, i) => op.put(keys[i]!, value)));
+  const onInvalid = vi.fn();
+  await warningsOf(async () => {
+    const map = await cluster.client().json.follow('k/', { onInvalid });
+    expect([...map]).toEqual([['k/\uFFFD', 1]]);
+    cluster.apply([op.delete(keys[1]!), op.put(keyOf(0x90), '{')]);
+    await cluster.clock.run(10);
+    expect([...map]).toEqual([['k/\uFFFD', 1]]);
+    cluster.apply([op.delete(keys[values.indexOf('1')]!)]);
+    await cluster.clock.run(10);
+    expect(map.size).toBe(0);
+    map.close();
+  });
+  expect(onInvalid.mock.calls.map(([error]) => error.name)).toEqual(Array(3).fill('InvalidValueError'));
+});
+
 test('a followed map reports a later collision, but not a rewritten or replaced key', async () => {
   const { text } = clientWith(keyOf(0x80));
   const onInvalid = vi.fn();

@@ -83,7 +83,7 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
   readonly #done = new AbortController();
   readonly #range: LiveRange;
   readonly #invalid: InvalidValues;
-  /** The bytes, in hex, behind each text that several keys can decode to. */
+  /** The bytes, in hex, behind each entry whose text several keys can decode to. */
   readonly #ambiguousKeys = new Map<string, string>();
   /** The first collision of two keys in the initial load. */
   #collision: Error | undefined;
@@ -206,17 +206,15 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
 
   get #copy(): KeyCopy {
     return {
-      checkKey: (key) => this.#checkKey(key),
       put: (kv) => this.#put(kv),
-      delete: (key) => this.#delete(key),
+      delete: (key, _revision, bytes) => this.#delete(key, bytes),
       complete: () => {},
       loaded: () => this.#onReload?.(),
     };
   }
 
-  #checkKey(key: Buffer): void {
-    const text = listedKey(key);
-    if (!mayCollide(text)) return;
+  /** Records which key an entry belongs to, and reports if it was another one's. */
+  #checkCollision(text: string, key: Buffer): void {
     const [known, hex] = [this.#ambiguousKeys.get(text), key.toString('hex')];
     this.#ambiguousKeys.set(text, hex);
     if (known === undefined || known === hex) return;
@@ -225,7 +223,6 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
   }
 
   #put(kv: KeyValue): void {
-    const key = kv.key.toString();
     let value: Value;
     try {
       value = this.#options.read(kv);
@@ -233,6 +230,8 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
       this.#invalid.report(error);
       return;
     }
+    const key = listedKey(kv.key);
+    if (mayCollide(key)) this.#checkCollision(key, kv.key);
     // Other thenables cannot cause an unhandled rejection, and `then` would start a lazy one.
     if (types.isPromise(value)) this.#reportRejection(value, key, kv.modRevision);
     const previous = this.#values.get(key);
@@ -246,7 +245,9 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     });
   }
 
-  #delete(key: string): void {
+  #delete(key: string, bytes: Buffer): void {
+    // The entry may belong to another key with the same text.
+    if (mayCollide(key) && this.#ambiguousKeys.get(key) !== bytes.toString('hex')) return;
     this.#ambiguousKeys.delete(key);
     const previous = this.#values.get(key);
     if (this.#values.delete(key)) this.#notify({ key, value: undefined, previous });
