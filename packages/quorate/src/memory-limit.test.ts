@@ -73,6 +73,17 @@ test('a scan gets small pages in both directions, even if a large one would fit 
   expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([5, 5]);
 });
 
+test.for([false, true])('only the last page of a scan with reverse: %s can be large', async (reverse) => {
+  const { db } = await startMeasured(() => 100e6);
+  await db.bytes.putAll(Array.from({ length: 1_001 }, (_, i) => [`key/${1_000 + i}`, Buffer.alloc(6_000)]));
+  const get = vi.spyOn(db.kv, 'get');
+  for (const options of [{}, { start: 'key/1001' }, { limit: 999 }])
+    for await (const _ of db.bytes.scan('key/', { ...options, reverse })) break;
+  const [split, ...whole] = get.mock.settledResults.map(({ value }) => value.kvs.length);
+  expect(split * 6_000).toBeLessThan(4.5 * 2 ** 20);
+  expect(whole).toEqual([1_000, 999]);
+});
+
 test('a scan that does not fit in one response gets small pages', async () => {
   const { db } = await startMeasured(() => 100e6);
   for (let i = 0; i < 10; i++)

@@ -4,7 +4,7 @@
 export const boundedPageHeader = 'quorate-bounded-page';
 
 /**
- * A member sends a page of up to this size whole, and only the start of a larger one. A smaller size
+ * A member sends a scan's last page of up to this size whole, and only the start of a larger one. A smaller size
  * would save memory, but a scan that fits in one page cannot be interrupted by a compaction.
  */
 export const pageTargetBytes: number = 32 * 1024 * 1024;

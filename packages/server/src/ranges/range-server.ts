@@ -4,7 +4,7 @@
  */
 import { isPointRead, measureRange, ResponseLimit, rangeResponse, readonlyTxnResponse } from '@quorate/apply';
 import { type Clock, finishSteps } from '@quorate/base';
-import { boundedPageHeader, pageTargetBytes } from '@quorate/client/internal';
+import { boundedPageHeader, defaultPageKeys, pageTargetBytes } from '@quorate/client/internal';
 import type { RangeRest, Store } from '@quorate/mvcc';
 import {
   encodeRangeResponse,
@@ -122,10 +122,13 @@ export class RangeServer {
     const reserved = reply instanceof ReservedReply ? reply : undefined;
     reserved?.expectPieces();
     const reader = new RangeReader(read.view, request, reserved?.bytesMax);
-    const plan = reserved && (yield* this.#reserve(read, request, reserved));
-    const { wholeBytes, pageBytesMax } = plan ?? pagePlan(read.call, pageTargetBytes);
     const startedMs = clock.nowMs();
     yield* reader.count();
+    const pageBytes = isBoundedPage(read.call) ? wholePageBytesMax(reader) : Number.POSITIVE_INFINITY;
+    const { wholeBytes, pageBytesMax }: ListPlan =
+      reserved === undefined
+        ? pagePlan(read.call, pageBytes)
+        : yield* this.#reserve(read, request, reserved, pageBytes);
     const head = reader.head(headers.prefix());
     const response =
       wholeBytes === undefined
@@ -146,17 +149,18 @@ export class RangeServer {
     { view, call }: SlicedRead,
     request: RangeRequest,
     reserved: ReservedReply<RangeResponse>,
+    pageBytes: number,
   ): ReadSteps<ListPlan> {
     const memory = reserved.memory.account.isEmbedded ? this.#scarceMemory : undefined;
     const bytesMax = Math.max(reserved.bytesMax, memory?.idleResponseBytesMax ?? 0);
     const rowBytes = yield* measureRange(view, request, measuredKeysMax, bytesMax);
     // A page that will end early reserves its slices as it reads them.
-    if (rowBytes > Math.min(bytesMax, pageTargetBytes) && isBoundedPage(call)) return { pageBytesMax: 0 };
+    if (rowBytes > Math.min(bytesMax, pageBytes) && isBoundedPage(call)) return { pageBytesMax: 0 };
     const isWhole = memory !== undefined && rowBytes > sliceLimits.sizeBytesMax;
     if (isWhole) reserved.bytesMax = bytesMax;
     reserved.reserve(rowBytes, 'final');
     // Only a page that could not be measured, such as a descending one, may still end early.
-    if (!isWhole) return rowBytes > 0 ? {} : pagePlan(call, Math.min(reserved.bytesMax, pageTargetBytes));
+    if (!isWhole) return rowBytes > 0 ? {} : pagePlan(call, Math.min(reserved.bytesMax, pageBytes));
     yield* waitForFreeMemory(memory, this.#options.clock, rowBytes);
     return { wholeBytes: rowBytes };
   }
@@ -215,6 +219,11 @@ export class RangeServer {
     const { memory } = this.#options;
     return memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin ? memory : undefined;
   }
+}
+
+/** Only a page that can end its scan is worth the memory of a large response. A short limit is the scan's own. */
+function wholePageBytesMax({ request, keyCount }: RangeReader): number {
+  return request.limit >= defaultPageKeys && keyCount > request.limit ? splitPageBytes : pageTargetBytes;
 }
 
 function pagePlan(call: ReadCall | undefined, pageBytesMax: number): ListPlan {
