@@ -30,10 +30,11 @@ test.each<[string, Failure, { reason: string; code: string | undefined }]>([
     { reason: 'what Node.js says', code: 'EIO' },
   ],
   [
-    'EIO of a write on a full disk',
+    "a short write with the details of another store's error",
     { errno: 5, stage: 'pages', detail: printed, extension: { code: 'ENOSPC' } },
-    fatal,
+    noSpace,
   ],
+  ['EIO of a write', { errno: 5, stage: 'pages', detail: printed }, fatal],
   ['EIO of a sync on a full disk', { errno: 5, stage: 'sync', extension: { code: 'ENOSPC' } }, fatal],
   ['a file that is too large', { errno: 27, stage: 'pages', detail: printed }, fatal],
 ])('classifies %s', async (_, failure, { reason, code }) => {

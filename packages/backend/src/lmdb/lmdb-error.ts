@@ -52,12 +52,12 @@ export async function writeError(error: unknown, path: string, commit: FailedCom
   const message = withoutPrinted(messageOf(cause));
   const stage = commit.stage();
   if (stage === 'meta page') return metaPageError(message, { path });
-  // lmdb reports a short write as EIO. It has printed the error of a write that really failed.
-  const isShortWrite = stage === 'pages' && errnoOf(cause) === errno.io && message === messageOf(cause);
-  // If the file can grow, space was freed since, or only a large write did not fit.
-  const failure = isShortWrite
-    ? await commit.extendFile().then(() => noSpace, systemErrorOf)
-    : systemErrorOf(cause, message);
+  const reported = systemErrorOf(cause, message);
+  // lmdb reports a short write as EIO, and prints details only for a write that really failed. Those details
+  // may belong to another store of this process, so they count only if the file can grow.
+  const ifFileGrows = message === messageOf(cause) ? noSpace : reported;
+  const mayBeShortWrite = stage === 'pages' && errnoOf(cause) === errno.io;
+  const failure = mayBeShortWrite ? await commit.extendFile().then(() => ifFileGrows, systemErrorOf) : reported;
   return new StorageError('backend', 'write', failure.message, { path }, failure);
 }
 

@@ -167,7 +167,7 @@ export class SharedReplica implements Replica {
       } catch (error) {
         if (!isDiskFull(error) || !this.#isOpen || broken.aborted) throw error;
         if (!this.#hasWarnedOfFullDisk)
-          notices.warn('the disk is too full to take over the data directory; calls wait until there is space', {
+          notices.warn('the disk is too full to take over the data directory; calls fail until there is space', {
             reason: String(error),
           });
         this.#hasWarnedOfFullDisk = true;
