@@ -55,8 +55,9 @@ test('the number of dials per endpoint is bounded, whatever the calls do', async
         const established = dials.filter(({ wasEstablished }) => wasEstablished).length;
         // The pause can cost a replacement and a trial. After that, every other connection lasts for its grace period.
         expect(established).toBeLessThanOrEqual(2 + (2 * durationMs) / 5_000);
-        // A dial is raced twice, and otherwise repeated only when the transport gives up.
-        expect(dials.length).toBeLessThanOrEqual(1 + 3 * (established + 1) + durationMs / 20_000);
+        // A dial is raced twice, and then after every second timeout of 2 s. The transport repeats it after 20 s.
+        const periodicDials = durationMs / 4_000 + durationMs / 20_000;
+        expect(dials.length).toBeLessThanOrEqual(1 + 3 * (established + 1) + periodicDials);
       }
     }
   });
@@ -81,6 +82,17 @@ test('a call outlasts a long outage in which no dial completes', async () => {
   faults.set('a:1', 'vanished');
   clock.after(300_000, () => faults.clear());
   expect((await clock.outcome(calls.get(client, 600_000))).status).toBe('fulfilled');
+});
+
+test.for([6, 14, 25, 45])('a client recovers within seconds after its packets were lost for %i s', async (outageS) => {
+  const { clock, client, faults, connections } = await new FaultyCluster(['a:1']).connect();
+  await clock.run(6_000);
+  faults.set('a:1', 'vanished');
+  connections[0]!.stall();
+  clock.after(outageS * 1_000, () => faults.clear());
+  const restoredMs = clock.nowMs() + outageS * 1_000;
+  while ((await clock.outcome(calls.get(client, 1_000))).status === 'rejected') await clock.run(100);
+  expect(clock.nowMs() - restoredMs).toBeLessThan(9_000);
 });
 
 test('refused dials do not use up the races against a dial that reaches a frozen member', async () => {
@@ -129,11 +141,11 @@ test('the first timeout replaces a dropped connection, including a replacement a
   }
 });
 
-test('timeouts leave a first redial that has reached the faulty member again', async () => {
+test.for([0, 5_000])('timeouts leave a first redial to the faulty member, %i ms after connecting', async (ageMs) => {
   const cluster = new FaultyCluster(['x:1']);
   cluster.balancers.set('x:1', () => (cluster.connections.length < 2 ? 'a:1' : 'b:1'));
   const { clock, client, faults } = await cluster.connect();
-  await clock.run(5_000);
+  await clock.run(ageMs);
   faults.set('a:1', 'oneWay');
   const outcomes = [];
   for (let i = 0; i < 4; i++, await clock.run(100)) outcomes.push((await clock.outcome(calls.get(client, 300))).status);

@@ -44,8 +44,6 @@ const firstTrialAfterMs = 2_000;
 const trialIntervalMaxMs = 10_000;
 /** Time for a check to judge a new connection, from its first call or probe. */
 const graceMs = 5_000;
-/** Trials that race an endpoint's dials until it is connected. A slow member also pays for abandoned handshakes. */
-const racesMax = 2;
 
 export class FailoverPool extends EndpointPool {
   readonly #options: FailoverOptions;
@@ -125,7 +123,7 @@ export class FailoverPool extends EndpointPool {
     const connection = dialer.connection ?? this.#open(dialer);
     dialer.connection = connection;
     // The dial that timed out continues, but it may have reached a frozen member.
-    if (dialer.lastDial === 'timedOut' && dialer.timeouts <= racesMax && connection.probes !== undefined) {
+    if (dialer.lastDial === 'timedOut' && isRaceDue(dialer.timeouts) && connection.probes !== undefined) {
       void this.#dialTrial(dialer).then((trial) => trial && this.#decide(trial, !dialer.isConnected));
     }
     return connection.connect(this.#options.dialTimeoutMs, undefined);
@@ -139,7 +137,7 @@ export class FailoverPool extends EndpointPool {
     if (dialer.connection !== undefined && connection.probes !== undefined) {
       connection.mark('avoided');
       // A first redial may lead back to the faulty member, and a further timeout leaves it sooner than a check.
-      connection.hasGrace = isTrial || this.#isNew(dialer.connection);
+      connection.hasGrace = isTrial || (dialer.dials > 1 && this.#isNew(dialer.connection));
     }
     this.connections.add(connection);
     return connection;
@@ -314,6 +312,14 @@ export class FailoverPool extends EndpointPool {
   #dialIfDue(dialer: Dialer): void {
     if (dialer.downUntilMs <= this.clock.nowMs() && !this.isClosed) this.dial(dialer);
   }
+}
+
+/**
+ * Returns whether a trial races the pending dial after this many timeouts in a row. Races thin out,
+ * because a slow member also performs abandoned handshakes. They never stop, because grpc-js never gives up a dial.
+ */
+function isRaceDue(timeouts: number): boolean {
+  return timeouts === 1 || timeouts % (timeouts <= 16 ? 2 : 8) === 0;
 }
 
 function isFault(health: Health): health is Fault {
