@@ -10,7 +10,7 @@ const conflictsMax = 16;
 const slowConflictsMax = 2;
 /** With 100 ms, ordinary contention at a commit latency of 12 ms makes enough claims to build a backlog. */
 const lostMaxMs = 500;
-/** The longest wait for a claim if the call's signal may stand for a short timeout. */
+/** How long a call may wait for a claim, and lose before it starves, if its signal may stand for a short timeout. */
 const signalWaitMs = 100;
 
 /** Returns whether a write may claim priority, after it has lost `conflicts` attempts in `lostMs`. */
@@ -21,7 +21,7 @@ export function isStarving(conflicts: number, lostMs: number, lostLimitMs: numbe
 /** Returns the time that a call can lose before it starves. A starving call never waits, so this also limits its number of waits. */
 export function lostLimitMsOf({ timeoutMs, signal }: Limits): number {
   if (timeoutMs !== undefined) return Math.min(lostMaxMs, timeoutMs / 4);
-  return signal === undefined ? lostMaxMs : slowConflictsMax * signalWaitMs;
+  return signal === undefined ? lostMaxMs : signalWaitMs;
 }
 
 /**

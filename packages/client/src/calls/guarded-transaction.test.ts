@@ -177,7 +177,7 @@ describe.each<[string, (client: Client, change: () => Promise<number>, limits: L
     [2, 600, {}],
     [5, 100, { timeoutMs: 60_000 }],
     [3, 50, { timeoutMs: 600 }],
-    [4, 50, { signal }],
+    [4, 25, { signal }],
   ])('claims after %i lost attempts of %i ms with %o', async ([conflicts, attemptMs, limits]) => {
     const cluster = new MiniCluster();
     let runs = 0;
