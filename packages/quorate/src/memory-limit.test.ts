@@ -9,7 +9,7 @@ import { MemberMemory, type MemoryLimit } from '@quorate/server';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { op } from './index.ts';
 import { nodePlatform } from './node-platform.ts';
-import { openOn } from './open.ts';
+import { open, openOn } from './open.ts';
 import type { OpenOptions } from './options.ts';
 import type { Quorate } from './quorate.ts';
 import type { Platform } from './replicas/platform.ts';
@@ -73,14 +73,23 @@ test('a scan gets small pages in both directions, even if a large one would fit 
   expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([5, 5]);
 });
 
-test.for([false, true])('only the last page of a scan with reverse: %s can be large', async (reverse) => {
-  const { db } = await startMeasured(() => 100e6);
+test('without a memory limit, a scan whose limit is one page takes one request', async () => {
+  await using db = await open({ inMemory: true });
   await db.bytes.putAll(Array.from({ length: 1_001 }, (_, i) => [`key/${1_000 + i}`, Buffer.alloc(6_000)]));
   const get = vi.spyOn(db.kv, 'get');
-  for (const options of [{}, { start: 'key/1001' }, { limit: 999 }])
+  for await (const _ of db.bytes.scan('key/', { limit: 1_000 })) break;
+  expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([1_000]);
+});
+
+test.for([false, true])('only a page that has the whole scan can be large, with reverse: %s', async (reverse) => {
+  const { db } = await startMeasured(() => 100e6);
+  await db.bytes.putAll(Array.from({ length: 1_001 }, (_, i) => [`key/${1_000 + i}`, Buffer.alloc(6_000)]));
+  const { revision } = (await db.kv.get('key/')).header;
+  const get = vi.spyOn(db.kv, 'get');
+  for (const options of [{}, { start: 'key/1001', revision }, { start: 'key/1001' }, { limit: 999 }])
     for await (const _ of db.bytes.scan('key/', { ...options, reverse })) break;
-  const [split, ...whole] = get.mock.settledResults.map(({ value }) => value.kvs.length);
-  expect(split * 6_000).toBeLessThan(4.5 * 2 ** 20);
+  const [first, later, ...whole] = get.mock.settledResults.map(({ value }) => value.kvs.length);
+  expect(Math.max(first, later) * 6_000).toBeLessThan(4.5 * 2 ** 20);
   expect(whole).toEqual([1_000, 999]);
 });
 

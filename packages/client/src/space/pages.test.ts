@@ -37,6 +37,16 @@ test.for([
   expect([(await client.text.map('k/')).size, get.mock.calls.length]).toEqual([count, requests]);
 });
 
+test.for([0, -1])('a scan with the revision %i reads all pages at the revision of its first', async (revision) => {
+  const { cluster, client } = setUp(numbered(2));
+  const values: string[] = [];
+  for await (const [, value] of client.text.scan('k/', { revision, pageKeys: 1 })) {
+    values.push(value);
+    cluster.put('k/10001', '2');
+  }
+  expect(values).toEqual(['1', '1']);
+});
+
 test('only a scan without an explicit pageKeys accepts shorter pages', async () => {
   const { cluster, client } = setUp(numbered(2));
   await client.text.map('k/');

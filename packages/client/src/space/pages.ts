@@ -153,7 +153,7 @@ export class PageCursor {
     this.#remainingKeys -= page.kvs.length;
     const isLast = !page.more || last === undefined || this.#remainingKeys <= 0;
     this.#unread = isLast ? undefined : spanAfter(span, last.key, reverse);
-    if (!isLast && this.#revision === 0) this.#revision = page.header.revision;
+    if (!isLast && this.#revision <= 0) this.#revision = page.header.revision;
     this.#checkpoint = { header: page.header, unreadKeys: page.count - page.kvs.length };
     return page;
   }

@@ -260,8 +260,8 @@ export class MiniCluster {
     const { revision, sortTarget, sortOrder, limit, maxCreateRevision, keysOnly } = request;
     if (request.key.length === 0) throw new KvError('emptyKey');
     if (revision > this.revision) throw new KvError('futureRev');
-    if (revision !== 0 && revision < this.compactRevision) throw new KvError('compacted');
-    let kvs = inRange(revision === 0 ? (pairs ?? this.#now) : this.#states[revision]!, request);
+    if (revision > 0 && revision < this.compactRevision) throw new KvError('compacted');
+    let kvs = inRange(revision <= 0 ? (pairs ?? this.#now) : this.#states[revision]!, request);
     if (maxCreateRevision > 0) kvs = kvs.filter((kv) => kv.createRevision <= maxCreateRevision);
     if (sortTarget === RangeRequestSortTarget.CREATE) kvs.sort((a, b) => a.createRevision - b.createRevision);
     if (sortOrder === RangeRequestSortOrder.DESCEND) kvs.reverse();

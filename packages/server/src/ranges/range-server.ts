@@ -124,7 +124,7 @@ export class RangeServer {
     const reader = new RangeReader(read.view, request, reserved?.bytesMax);
     const startedMs = clock.nowMs();
     yield* reader.count();
-    const pageBytes = isBoundedPage(read.call) ? wholePageBytesMax(reader) : Number.POSITIVE_INFINITY;
+    const pageBytes = isBoundedPage(read.call) ? this.#wholePageBytesMax(reader) : Number.POSITIVE_INFINITY;
     const { wholeBytes, pageBytesMax }: ListPlan =
       reserved === undefined
         ? pagePlan(read.call, pageBytes)
@@ -142,6 +142,12 @@ export class RangeServer {
     reply.pieces(response);
     const tookMs = clock.nowMs() - startedMs;
     expensive.record({ request, client: read.call?.peer, keys: reader.keyCount, bytes, tookMs });
+  }
+
+  /** Under a memory limit, only a page that has its whole scan may be large. A short limit is the scan's own. */
+  #wholePageBytesMax({ request, keyCount }: RangeReader): number {
+    const hasOtherPages = request.revision > 0 || (request.limit >= defaultPageKeys && keyCount > request.limit);
+    return hasOtherPages && this.#options.memory !== undefined ? splitPageBytes : pageTargetBytes;
   }
 
   /** Measures the response in the index, and reserves its memory. */
@@ -219,11 +225,6 @@ export class RangeServer {
     const { memory } = this.#options;
     return memory !== undefined && memory.sizes.freeBytes < listThreadsFreeBytesMin ? memory : undefined;
   }
-}
-
-/** Only a page that can end its scan is worth the memory of a large response. A short limit is the scan's own. */
-function wholePageBytesMax({ request, keyCount }: RangeReader): number {
-  return request.limit >= defaultPageKeys && keyCount > request.limit ? splitPageBytes : pageTargetBytes;
 }
 
 function pagePlan(call: ReadCall | undefined, pageBytesMax: number): ListPlan {
