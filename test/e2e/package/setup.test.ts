@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
-import { needs } from '@quorate/base/testing';
+import { findProgram, needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root } from '../../support/root.ts';
 
@@ -66,7 +66,10 @@ test('an outdated package is replaced, and the tools stay installed', async () =
   expect(installedIn(checkout)).toEqual(all);
 });
 
-test('an installation from git builds without the tools', needs('git'), async () => {
+// npm clones with `git submodule`, which is a shell script.
+const canClone = ['git', 'sed'].every((name) => findProgram(name) !== undefined);
+
+test('an installation from git builds without the tools', needs('git', canClone), async () => {
   const checkout = checkOut('repository');
   await run(checkout, 'git', 'init');
   await run(checkout, 'git', 'add', '.');
