@@ -51,7 +51,6 @@ const orderedValues = {
   'kv.value.equals(one.value!) === (result === CompareCompareResult.EQUAL)':
     '[[0], [1], [-1], [-1, 1]][result]!.includes(Buffer.compare(kv.value, one.value!))',
 };
-const socketServer = { 'socket.listen([], ': "socket.listen((await import('@quorate/rpc')).serveH2, [], " };
 const spaceAdvice = { 'out of space: delete keys': 'out of space: defragment it, delete keys' };
 const ttlMessage = { 'ttl makes a lease of its own': 'ttl creates its own lease' };
 
@@ -159,7 +158,7 @@ export const releases: readonly Release[] = [
       ...testsIn('test', 'e2e/client-docs:41 e2e/recipe-calls:9 standard-schema:7'),
     },
     omitted: ['keeps only the strings of a trace context'],
-    renamed: { ...publicValues, ...ttlMessage, ...memberStartup, ...orderedValues, ...socketServer },
+    renamed: { ...publicValues, ...ttlMessage, ...memberStartup, ...orderedValues },
     exceptions: [
       {
         test: 'follow reports a parse function that returns a promise, without an unhandled rejection',
@@ -204,7 +203,7 @@ export const releases: readonly Release[] = [
       'keeps only the strings of a trace context',
       'sessions and cached values stay available while the leader is killed',
     ],
-    renamed: { ...ttlMessage, ...oneClockReading, ...orderedValues, ...spaceAdvice, ...socketServer },
+    renamed: { ...ttlMessage, ...oneClockReading, ...orderedValues, ...spaceAdvice },
     exceptions: [
       ...earlyUpdateClaims,
       {
