@@ -12,6 +12,8 @@ const slowConflictsMax = 2;
 const lostMaxMs = 500;
 /** How long a call may wait for a claim, and lose before it starves, if its signal may stand for a short timeout. */
 const signalWaitMs = 100;
+/** An `update` with only a signal waits longer, or a stream of them would starve another update whose attempts take over 100 ms. */
+export const updateSignalWaitMs = 500;
 
 /** Returns whether a write may claim priority, after it has lost `conflicts` attempts in `lostMs`. */
 export function isStarving(conflicts: number, lostMs: number, lostLimitMs: number): boolean {
@@ -28,7 +30,7 @@ export function lostLimitMsOf({ timeoutMs, signal }: Limits): number {
  * Returns how long a call that began `ageMs` ago may wait for a claim. All waits end in the first
  * half of its timeout, because waiters then conflict with each other.
  */
-export function waitLimitMsOf({ timeoutMs, signal }: Limits, ageMs: number): number {
+export function waitLimitMsOf({ timeoutMs, signal }: Limits, ageMs: number, signalMs: number = signalWaitMs): number {
   if (timeoutMs !== undefined) return timeoutMs / 2 - ageMs;
-  return signal === undefined ? Number.POSITIVE_INFINITY : signalWaitMs;
+  return signal === undefined ? Number.POSITIVE_INFINITY : signalMs;
 }

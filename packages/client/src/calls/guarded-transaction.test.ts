@@ -149,10 +149,10 @@ describe.each<[string, (client: Client, change: () => Promise<number>, limits: L
     (client, change, limits) =>
       atomically(client, async ({ json }) => json.put('n', await json.get('n').then(change)), limits),
   ],
-])('%s', (_, write) => {
+])('%s', (kind, write) => {
   test.for<[string, Limits, number]>([
     ['no limits', {}, 1_000],
-    ['a signal', { signal }, 100],
+    ['a signal', { signal }, kind === 'an update' ? 500 : 100],
     ['a signal and a timeout', { signal, timeoutMs: 600 }, 300],
     ['a signal and an infinite timeout', { signal, timeoutMs: Number.POSITIVE_INFINITY }, 1_000],
   ])('with %s limits its wait for a claim', async ([, limits, waitMs]) => {
@@ -261,10 +261,26 @@ test('a slow transaction that has crashed delays an update for three of its atte
   expect(clock.nowMs()).toBe(2_000 + 3_000);
 });
 
-test.for<[string, Limits]>([
-  ['a timeout', { timeoutMs: 200 }],
-  ['a signal', { signal }],
-])('an update with %s ends the wait of the untimed one ahead of it', async ([, limits]) => {
+test('updates with only a signal do not starve a slower update', async () => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  const [fast, slow] = [cluster.client(), cluster.client()];
+  let isDone = false;
+  const stream = async (): Promise<void> => {
+    for (; !isDone; await sleep(clock, 40)) await fast.json.update<number>('n', (n = 0) => n + 1, { signal });
+  };
+  const streaming = stream();
+  const change = (): Promise<number> => sleep(clock, 200).then(() => -1);
+  const { status } = await clock.outcome(slow.json.update('n', change, { timeoutMs: 3_000 }));
+  isDone = true;
+  await clock.settle(streaming);
+  expect(status).toBe('fulfilled');
+});
+
+test.for<[string, Limits, number]>([
+  ['a timeout', { timeoutMs: 200 }, 100],
+  ['a signal', { signal }, 500],
+])('an update with %s ends the wait of the untimed one ahead of it', async ([, limits, waitMs]) => {
   const cluster = new MiniCluster();
   const { clock } = cluster;
   void starve(cluster, cluster.client(), hang);
@@ -275,7 +291,7 @@ test.for<[string, Limits]>([
     calls.push(client.json.update<number>('n', (n = 0) => n + 1, i < 20 ? {} : limits));
   await clock.settle(Promise.all(calls));
   expect(cluster.state).toEqual({ n: '40' });
-  expect(clock.nowMs()).toBeLessThanOrEqual(claimMs + 40 * 10 + 100);
+  expect(clock.nowMs()).toBeLessThanOrEqual(claimMs + 40 * 10 + waitMs);
 });
 
 test('transactions that conflict after a wait for a claim do not wait again until their timeout', async () => {

@@ -8,7 +8,7 @@ import { Deferred, isThenable, type Key, keyFromBytes, keyToBytes, TransientMap,
 import type { KeyValue } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { callerAccess } from '../calls/caller-access.ts';
-import { lostLimitMsOf, waitLimitMsOf } from '../calls/contention-limits.ts';
+import { lostLimitMsOf, updateSignalWaitMs, waitLimitMsOf } from '../calls/contention-limits.ts';
 import type { GuardedWrite } from '../calls/starvation-guard.ts';
 import { withTtlLeases } from '../calls/ttl-leases.ts';
 import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
@@ -163,7 +163,7 @@ export class ValueUpdates<Base> {
     const queue = this.#ownQueues?.get(fullKey) ?? queues.get(fullKey);
     if (queue !== undefined) {
       queue.updates.push(waiting);
-      queue.write?.limitWait(waitLimitMsOf(waiting, nowMs - waiting.startedMs));
+      queue.write?.limitWait(waitLimitMsOf(waiting, nowMs - waiting.startedMs, updateSignalWaitMs));
       return;
     }
     const begun = { fullKey, updates: [waiting], listedIn: queues };
@@ -218,7 +218,9 @@ export class ValueUpdates<Base> {
     refill(batch);
     try {
       const nowMs = this.#space.clock.nowMs();
-      const waitMaxMs = minOf(batch.changes, (update) => waitLimitMsOf(update, nowMs - update.startedMs));
+      const waitMaxMs = minOf(batch.changes, (update) =>
+        waitLimitMsOf(update, nowMs - update.startedMs, updateSignalWaitMs),
+      );
       const hasWaited = await guard.yieldToStarving(waitMaxMs);
       if (hasWaited) refill(batch);
       for (let current = hasWaited ? undefined : known; ; ) {

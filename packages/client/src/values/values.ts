@@ -268,7 +268,7 @@ export class Values<Base> {
    * losing claims priority: after 16 conflicts, or after two once it has lost 500 ms or 25% of its
    * timeout. Other processes then delay their updates of that key until it has succeeded. That delay
    * is limited to the time that eight of its attempts take, but the limit is at least 1 second and at
-   * most 60 seconds. An update waits for at most half of its `timeoutMs`, or 100 ms if it has only a
+   * most 60 seconds. An update waits for at most half of its `timeoutMs`, or 500 ms if it has only a
    * `signal`. A claim needs no extra permission, and works on etcd. `atomically` honors it too, but
    * `put` does not, and so can starve an update.
    *
