@@ -103,7 +103,7 @@ function openStream(name: 'stdout' | 'stderr'): number {
   // The first access to a standard stream makes its pipe or socket non-blocking.
   const { fd } = process[name];
   try {
-    // Any process that shares the stream can undo that. On Linux, a pipe can be opened again with flags of its own.
+    // Any process that shares the stream can undo that. On Linux, reopening a pipe gives it independent flags.
     return fstatSync(fd).isFIFO() ? openSync(`/proc/self/fd/${fd}`, O_WRONLY | O_NONBLOCK) : fd;
   } catch {
     return fd;

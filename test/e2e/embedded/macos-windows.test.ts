@@ -116,7 +116,7 @@ describe.each(['darwin', 'win32'] as const)('on %s', (system) => {
   test.for(['darwin', 'linux'])('a directory that a killed owner left here opens on %s', async (other) => {
     const [dataDir, copy] = [join(home, `for-${other}`), join(home, `on-${other}`)];
     await (await hold({ dataDir, shared: true })).kill();
-    // Archives omit sockets, and macOS adds files of its own.
+    // Archives omit sockets, and macOS adds metadata files.
     cpSync(dataDir, copy, { recursive: true, filter: (path) => !statSync(path).isSocket() });
     writeFileSync(join(copy, 'lock.tmp', '.DS_Store'), '');
     const emulation = other === 'linux' ? {} : { ...env, QUORATE_TEST_PLATFORM: other };

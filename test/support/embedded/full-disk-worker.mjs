@@ -7,7 +7,7 @@
 import { open } from 'quorate';
 
 const [prefix, intervalMs, options] = process.argv.slice(2);
-/** Each value needs a page of its own, so that most commits grow the store's file. */
+/** Each value fills a whole page, so that most commits grow the store's file. */
 const valueFor = (key) => key.padEnd(2_500, key);
 
 process.on('disconnect', () => process.exit(1));
