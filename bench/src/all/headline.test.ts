@@ -10,32 +10,39 @@ function queueRow(members: number, load: Load, rateRatio: number): QueueWorkersR
   return { members, roundTripMs: 1, load, results: { quorate, BullMQ } };
 }
 
-function oneMemberRow(operation: OneMemberRow['operation'], callers: number, perSecond: number): OneMemberRow {
-  return { operation, keyCount: 10_000, callers, rates: { quorate: [perSecond], sqlite: [100] } };
+function oneMemberRow(
+  operation: OneMemberRow['operation'],
+  keyCount: number,
+  callers: number,
+  perSecond: number,
+): OneMemberRow {
+  return { operation, keyCount, callers, rates: { quorate: [perSecond], sqlite: [100] } };
 }
 
-test('shows the best and the worst backlog of the queue', () => {
+test("shows the range of the queue's backlogs for each number of members", () => {
   const rows = [
-    queueRow(1, { name: 'backlog', workers: 10, concurrency: 1 }, 0.6),
-    queueRow(3, { name: 'backlog', workers: 100, concurrency: 1 }, 0.3),
     queueRow(1, { name: 'concurrent', workers: 1, concurrency: 100 }, 0.9),
+    queueRow(1, { name: 'backlog', workers: 10, concurrency: 1 }, 0.6),
     queueRow(1, { name: 'light', workers: 10, concurrency: 1 }, 1),
+    queueRow(3, { name: 'backlog', workers: 100, concurrency: 1 }, 0.3),
+    queueRow(3, { name: 'concurrent', workers: 1, concurrency: 100 }, 1.2),
   ];
   expect(
     formatHeadline({ 'queue-workers': step({ rows }) })
       .split('\n')
-      .slice(-2),
-  ).toEqual([
-    '| jobs, best case: one member, one worker with a concurrency of 100 | 900/s | BullMQ: 1,000/s | 0.90× |',
-    '| jobs, worst case: three members, 100 workers | 300/s | BullMQ: 1,000/s | 0.30× |',
-  ]);
+      .at(-1),
+  ).toBe("The job queue runs at 0.60× to 0.90× of BullMQ's rate on one member, and at 0.30× to 1.20× on three.");
 });
 
-test('selects the embedded puts of one caller, and marks a load without results', () => {
-  const rows = [oneMemberRow('put', 100, 700), oneMemberRow('get', 1, 500), oneMemberRow('put', 1, 50)];
-  const lines = formatHeadline({ 'one-member': step({ rows }) }).split('\n');
-  expect(lines.filter((line) => /Redis|SQLite/.test(line))).toEqual([
-    '| put, 100 callers | Not measured yet | Redis | – |',
-    '| embedded put, one caller | 50/s | SQLite: 100/s | 0.50× |',
-  ]);
+test('starts with the embedded reads and writes, and marks a load without results', () => {
+  const rows = [
+    oneMemberRow('put', 10_000, 100, 700),
+    oneMemberRow('get', 10_000, 100, 600),
+    oneMemberRow('get', 10_000, 1, 500),
+    oneMemberRow('get', 1_000_000, 1, 80),
+    oneMemberRow('put', 10_000, 1, 50),
+  ];
+  const [, , embedded, etcd] = formatHeadline({ 'one-member': step({ rows }) }).split('\n');
+  expect(embedded).toBe('| embedded | SQLite | 5.00× cached, 0.80× uncached | 0.50× with one caller, 7.00× with 100 |');
+  expect(etcd).toContain('| etcd | not measured with 1,000 callers |');
 });

@@ -1,72 +1,63 @@
-/** The table in the README, which takes a few favorable and unfavorable rows from several steps. */
+/** The figures in the README, which takes a few favorable and unfavorable ratios from several steps. */
 import type { Workload } from '../callers/report.ts';
-import { count, times } from '../common/format.ts';
-import { markdownTable, median } from '../common/report.ts';
-import { cachedKeyCount, ratioToSqlite } from '../one-member/report.ts';
-import { describeWorkers } from '../queue-workers/report.ts';
-import type { Figures, StepName } from './figures.ts';
+import { times } from '../common/format.ts';
+import { markdownTable } from '../common/report.ts';
+import { cachedKeyCount, ratioToSqlite, uncachedKeyCount } from '../one-member/report.ts';
+import type { Figures } from './figures.ts';
 
-/** Operations per second of quorate and of the alternative, as the step's own table shows them. */
-interface Rates {
-  readonly own: number;
-  readonly other: number;
-  readonly ratio: number;
-}
-
-/** The rates are undefined if the load was not measured. */
-type Line = readonly [load: string, alternative: string, rates: Rates | undefined];
-
-export const headlineSteps: readonly StepName[] = ['go-client', 'callers', 'one-member', 'queue-workers'];
+const notMeasured = 'not measured';
 
 export function formatHeadline(figures: Figures): string {
-  const lines: Line[] = [
-    ['put, one caller', 'etcd', againstEtcd(figures, 'put-leader')],
-    ['put, 1,000 callers', 'etcd', againstEtcd(figures, 'put-1000')],
-    ['put, 100 callers', 'Redis', againstRedis(figures, 'put-100')],
-    ['embedded put, one caller', 'SQLite', againstSqlite(figures)],
-    againstBullMq(figures, 'best'),
-    againstBullMq(figures, 'worst'),
-  ];
-  const cells = lines.map(([load, alternative, rates]) =>
-    rates === undefined
-      ? [load, 'Not measured yet', alternative, '–']
-      : [load, `${count(rates.own)}/s`, `${alternative}: ${count(rates.other)}/s`, times(rates.ratio)],
+  const sqlite = (operation: 'get' | 'put', keyCount: number, callers: number): string =>
+    againstSqlite(figures, operation, keyCount, callers);
+  const table = markdownTable(
+    ['setup', 'compared with', 'reads', 'writes'],
+    [
+      [
+        'embedded',
+        'SQLite',
+        `${sqlite('get', cachedKeyCount, 1)} cached, ${sqlite('get', uncachedKeyCount, 1)} uncached`,
+        `${sqlite('put', cachedKeyCount, 1)} with one caller, ${sqlite('put', cachedKeyCount, 100)} with 100`,
+      ],
+      [
+        'three servers',
+        'etcd',
+        `${againstEtcd(figures, 'get-1000')} with 1,000 callers`,
+        `${againstEtcd(figures, 'put-leader')} with one caller, ${againstEtcd(figures, 'put-1000')} with 1,000`,
+      ],
+      [
+        'three servers',
+        'Redis, which waits for neither its disk nor its replicas',
+        `${againstRedis(figures, 'get-100')} with 100 callers`,
+        `${againstRedis(figures, 'put-100')} with 100 callers`,
+      ],
+    ],
   );
-  return markdownTable(['load', 'quorate', 'alternative', 'ratio'], cells);
+  const [one, three] = [againstBullMq(figures, 1), againstBullMq(figures, 3)];
+  return `${table}\n\nThe job queue runs at ${one} of BullMQ's rate on one member, and at ${three} on three.`;
 }
 
-function againstEtcd(figures: Figures, name: string): Rates | undefined {
-  const row = figures['go-client']?.rows.find((each) => each.name === name);
-  return row && ratesOf(row.kvd.perSecond, row.etcd.perSecond);
-}
-
-function againstRedis(figures: Figures, workload: Workload): Rates | undefined {
-  const { client, redis } = figures.callers?.rows.find((row) => row.workload === workload)?.results ?? {};
-  return client && redis && ratesOf(client.perSecond, redis.perSecond);
-}
-
-function againstSqlite(figures: Figures): Rates | undefined {
+function againstSqlite(figures: Figures, operation: string, keyCount: number, callers: number): string {
   const row = figures['one-member']?.rows.find(
-    (each) => each.operation === 'put' && each.keyCount === cachedKeyCount && each.callers === 1,
+    (each) => each.operation === operation && each.keyCount === keyCount && each.callers === callers,
   );
-  return row && ratesOf(median(row.rates.quorate!), median(row.rates.sqlite!), ratioToSqlite(row, 'quorate'));
+  return row ? times(ratioToSqlite(row, 'quorate')) : notMeasured;
 }
 
-/** Selects the load with the highest or the lowest ratio. Light loads have a fixed rate, so they do not count. */
-function againstBullMq(figures: Figures, which: 'best' | 'worst'): Line {
-  const row = figures['queue-workers']?.rows
-    .filter(({ load }) => load.name !== 'light')
-    .sort((a, b) => b.results.quorate.rateRatio - a.results.quorate.rateRatio)
-    .at(which === 'best' ? 0 : -1);
-  if (row === undefined) return [`jobs, ${which} case`, 'BullMQ', undefined];
-  const { quorate, BullMQ } = row.results;
-  return [
-    `jobs, ${which} case: ${row.members === 1 ? 'one member' : 'three members'}, ${describeWorkers(row.load)}`,
-    'BullMQ',
-    ratesOf(quorate.perSecond, BullMQ.perSecond, quorate.rateRatio),
-  ];
+function againstEtcd(figures: Figures, name: string): string {
+  const row = figures['go-client']?.rows.find((each) => each.name === name);
+  return row ? times(row.kvd.perSecond / row.etcd.perSecond) : notMeasured;
 }
 
-function ratesOf(own: number, other: number, ratio: number = own / other): Rates {
-  return { own, other, ratio };
+function againstRedis(figures: Figures, workload: Workload): string {
+  const { client, redis } = figures.callers?.rows.find((row) => row.workload === workload)?.results ?? {};
+  return client && redis ? times(client.perSecond / redis.perSecond) : notMeasured;
+}
+
+/** Formats the range of the loads' ratios. Light loads have a fixed rate, so they do not count. */
+function againstBullMq(figures: Figures, members: number): string {
+  const ratios = (figures['queue-workers']?.rows ?? [])
+    .filter((row) => row.members === members && row.load.name !== 'light')
+    .map(({ results }) => results.quorate.rateRatio);
+  return ratios.length === 0 ? notMeasured : `${times(Math.min(...ratios))} to ${times(Math.max(...ratios))}`;
 }

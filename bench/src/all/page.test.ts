@@ -44,7 +44,6 @@ test('marks the tables of a step that drifted', () => {
   const tableOf = (name: string): string => withTables(`<!-- ${name} -->\n<!-- /${name} -->`, figures);
   expect(tableOf('load')).not.toContain('drifted');
   expect(tableOf('go-client')).toContain("The host's speed drifted during this measurement");
-  expect(tableOf('headline')).toContain("The host's speed drifted during this measurement");
 });
 
 test('rejects results from more than one commit', () => {

@@ -19,7 +19,7 @@ import { formatRestarts } from '../restarts/report.ts';
 import { formatSteadyMemory } from '../steady-memory/report.ts';
 import { baselineOf, hasDrifted } from './drift.ts';
 import { checkOneOrigin, difference, type Figures, type Measurement, type StepName, type StepRows } from './figures.ts';
-import { formatHeadline, headlineSteps } from './headline.ts';
+import { formatHeadline } from './headline.ts';
 
 /** The results file and the pages that contain tables, relative to the repository root. */
 export const figuresPath = 'docs/internals/figures/figures.json';
@@ -31,7 +31,7 @@ const notMeasured = 'Not measured yet: run `npm run bench -- all`.';
 const driftNote = "The host's speed drifted during this measurement, so do not compare it with other tables.";
 
 const generators: Readonly<Record<string, Generator>> = {
-  headline: (figures) => withDriftNote(formatHeadline(figures), figures, headlineSteps),
+  headline: formatHeadline,
   'one-member': tableOf('one-member', formatOneMember),
   callers: tableOf('callers', formatCallers),
   'queue-workers': tableOf('queue-workers', formatQueueWorkers),
@@ -80,20 +80,15 @@ function tableOf<Name extends StepName>(step: Name, format: (rows: readonly Step
   return (figures) => {
     const measurement: Measurement<StepRows[Name]> | undefined = figures[step];
     if (measurement === undefined) return notMeasured;
-    const table = withDriftNote(format(measurement.rows), figures, [step]);
+    const table = withDriftNote(format(measurement.rows), figures, measurement);
     const isSeparate = difference(Object.values<Measurement>(figures)[0]!.origin, measurement.origin) !== undefined;
     return isSeparate ? `${table}\n\nMeasured separately ${describeRun(measurement)}.` : table;
   };
 }
 
-function withDriftNote(table: string, figures: Figures, steps: readonly StepName[]): string {
-  const isDrifted = steps.some((name) => {
-    const step = figures[name];
-    if (step === undefined) return false;
-    const run = Object.entries<Measurement>(figures).filter(([, { origin }]) => !difference(origin, step.origin));
-    return hasDrifted(step, baselineOf(Object.fromEntries(run)));
-  });
-  return isDrifted ? `${table}\n\n${driftNote}` : table;
+function withDriftNote(table: string, figures: Figures, step: Measurement): string {
+  const run = Object.entries<Measurement>(figures).filter(([, { origin }]) => !difference(origin, step.origin));
+  return hasDrifted(step, baselineOf(Object.fromEntries(run))) ? `${table}\n\n${driftNote}` : table;
 }
 
 function conditions(figures: Figures): string {

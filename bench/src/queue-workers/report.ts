@@ -49,7 +49,7 @@ export function formatQueueWorkers(rows: readonly QueueWorkersRow[], library: Li
   return markdownTable(head, lines);
 }
 
-export function describeWorkers({ workers, concurrency }: Load): string {
+function describeWorkers({ workers, concurrency }: Load): string {
   const who = workers === 1 ? 'one worker' : `${count(workers)} workers`;
   return concurrency === 1 ? who : `${who} with a concurrency of ${concurrency}`;
 }

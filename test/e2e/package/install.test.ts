@@ -200,6 +200,9 @@ async function followReadme(app: string): Promise<void> {
   await besideKvd(app, async ({ endpoint }) => {
     expect(await type(talk, app, { KVCTL_ENDPOINTS: endpoint })).toBe('OK\nhello\nworld\n');
     expect((await fetch(`http://${endpoint}/dashboard`)).status).toBe(200);
+    const clientProgram = blocks('js').find((code) => code.includes('new Client'))!;
+    writeFileSync(join(app, 'client.mjs'), clientProgram.replace(/\['127.*'\]/, `['${endpoint}']`));
+    expect(await type('node client.mjs', app)).toBe('hello\n');
   });
 }
 
