@@ -30,14 +30,12 @@ function examplesOf(page: string, languages = 'js'): [Example, ...Example[]] {
   ) as [Example, ...Example[]];
 }
 
-const [embeddedSetup, ...keyValue] = examplesOf('client.md');
+const [embeddedSetup, ...keyValue] = examplesOf('client.md', 'js|ts');
 const connecting = keyValue.find(({ name }) => name === 'Connecting')!;
 const others = keyValue.filter((example) => example !== connecting);
-const [locksSetup, ...locks] = examplesOf('locks.md');
-const [choosing, ...recipes] = examplesOf('recipes.md');
-const [queueSetup, ...queue] = examplesOf('queue.md');
-const [schedulerSetup, ...scheduler] = examplesOf('scheduler.md');
-const parts = [...scheduler, ...recipes, ...queue];
+const recipes = ['queue.md', 'scheduler.md', 'locks.md', 'pubsub.md', 'recipes.md'].flatMap((page) =>
+  examplesOf(page).map(({ name, code }) => ({ name: `${page}: ${name}`, code })),
+);
 const [opening, ...embedded] = examplesOf('embedding.md');
 const modeling = examplesOf('data-modeling.md', 'js|ts');
 /** Pages on which each example is a complete program. */
@@ -45,11 +43,33 @@ const programs = [
   'clusters.md',
   'history.md',
   'monitoring.md',
-  'pubsub.md',
   'serving.md',
   'shared-directory.md',
   'unit-testing.md',
 ].flatMap((page) => examplesOf(page).map(({ code }, i) => ({ name: `${page} (${i + 1})`, code })));
+
+const openLine = "const db = await open({ dataDir: 'data' });\n";
+const closeLine = 'await db.close();\n';
+
+/** Adds the lines that open and close `db`, unless the example has them. */
+function completed({ name, code }: Example): Example {
+  if (code.includes(openLine)) return { name, code };
+  return { name, code: `import { open } from 'quorate';\n${openLine}${code}${closeLine}` };
+}
+
+const recipeModules = readdirSync(join(root, 'packages', 'recipes', 'src'))
+  .filter((file) => file.endsWith('.ts') && !file.endsWith('.test.ts'))
+  .map((file) => `from 'quorate/${file.slice(0, -3)}'`);
+
+test.each([...recipeModules, '.withLock(', 'new Election(', 'new StandbyGroup('])(
+  'the first example with %s opens a store, shows its output and closes the store',
+  (use) => {
+    const { code } = [...recipes, ...programs].find((example) => example.code.includes(use))!;
+    expect(code.replaceAll(/^(?:import .*)?\n/gm, '')).toMatch(/^const db = await open\(/);
+    expect(promised(code)).not.toEqual([]);
+    expect(code).toContain(closeLine);
+  },
+);
 
 /** Returns the expected output: comments after print statements, and comments on their own line. */
 function promised(code: string): string[] {
@@ -65,13 +85,13 @@ describe('with a cluster', () => {
     await cluster?.close();
   });
 
-  async function expectPromised({ code: first }: Example, { code }: Example, end: string): Promise<void> {
+  async function expectPromised(program: string): Promise<void> {
     const endpoints = cluster.endpoints.map((endpoint) => `'${endpoint}'`).join(', ');
-    const connected = first.replace(/endpoints: \[.*\]/, `endpoints: [${endpoints}]`);
-    const served = code.replaceAll('3000', String((await freePorts(1))[0]));
-    const { stdout, stderr, code: exitCode } = await runModule(`${connected}\n${served}\n${end}\n`);
+    const served = program.replaceAll('3000', String((await freePorts(1))[0]));
+    const connected = served.replace(/endpoints: \[.*\]/, `endpoints: [${endpoints}]`);
+    const { stdout, stderr, code: exitCode } = await runModule(transformSync('example.ts', connected).code);
     expect(stderr).toBe('');
-    expect(stdout.trimEnd().split('\n')).toEqual(promised(code));
+    expect(stdout.trimEnd().split('\n')).toEqual(promised(program));
     expect(exitCode).toBe(0);
   }
 
@@ -82,21 +102,12 @@ describe('with a cluster', () => {
     for (const { code, name } of others) expect(promised(code), name).not.toEqual([]);
   });
 
-  test.each(others)('docs/client.md: $name', (example) => expectPromised(connecting, example, 'db.close();'));
+  test.each(others)('docs/client.md: $name', ({ code }) => expectPromised(`${connecting.code}${code}${closeLine}`));
 
-  test.each(locks)('docs/locks.md: $name', (example) => expectPromised(locksSetup, example, 'client.close();'));
-
-  test('the manual has an example of every published recipe', () => {
-    const files = readdirSync(join(root, 'packages', 'recipes', 'src')).filter((name) => /^[^.]+\.ts$/.test(name));
-    const code = [...parts, ...programs].map((part) => part.code).join('');
-    expect(files.filter((name) => !code.includes(`from 'quorate/${name.slice(0, -3)}'`))).toEqual([]);
+  test.each(recipes.map(completed))('docs/$name', ({ code }) => {
+    const connectLine = /^const db = .*\n/m.exec(connecting.code)![0];
+    return expectPromised(`import { Client } from 'quorate/client';\n${code.replace(openLine, connectLine)}`);
   });
-
-  test.each(recipes)('docs/recipes.md: $name', (example) => expectPromised(choosing, example, 'db.close();'));
-
-  test.each(scheduler)('docs/scheduler.md: $name', (example) => expectPromised(schedulerSetup, example, 'db.close();'));
-
-  test.each(queue)('docs/queue.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 });
 
 /** Joins the examples that continue `setup` into one program. */
@@ -116,17 +127,18 @@ const dataModeling = {
   code: `${modeling.map(({ code }) => code).join('')}await db.close();\n`,
 };
 
-const standalone = [embedding, embeddedKeyValue, readme, dataModeling, ...programs];
+const standalone = [embedding, embeddedKeyValue, readme, dataModeling, ...programs, ...recipes.map(completed)];
 
 test.each(standalone)('docs/$name prints the documented output', async ({ code }) => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-embedding-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  const shownPorts = [...new Set(code.match(/(?<=127\.0\.0\.1:)\d+/g))];
+  const shownPort = /(?<=127\.0\.0\.1:|listen\()\d+/g;
+  const shownPorts = [...new Set(code.match(shownPort))];
   const ports = await freePorts(shownPorts.length);
   const placed = code
     .replaceAll(/dataDir: (['`])/g, `dataDir: $1${directory}/`)
     .replaceAll(shownFile, `'${directory}/$1'`)
-    .replaceAll(/(?<=127\.0\.0\.1:)\d+/g, (port) => String(ports[shownPorts.indexOf(port)]));
+    .replaceAll(shownPort, (port) => String(ports[shownPorts.indexOf(port)]));
   const { stdout, stderr, code: exitCode } = await runModule(transformSync('example.ts', placed).code);
   // One example fills its store.
   const warnings = stderr.split('\n').filter((line) => line !== '' && !line.startsWith('(Use `node'));
@@ -168,22 +180,21 @@ test('the examples compile as strict TypeScript', () => {
     const pages = {
       'client.ts': [connecting, ...others],
       'client-embedded.ts': [embeddedKeyValue],
-      'locks.ts': [locksSetup, ...locks],
+
       'data-modeling.ts': [dataModeling],
       'embedding.ts': [opening, ...embedded],
-      ...Object.fromEntries(programs.map((program, i) => [`program-${i}.ts`, [program]])),
+      ...Object.fromEntries(
+        [...programs, ...recipes.map(completed)].map((program, i) => [`program-${i}.ts`, [program]]),
+      ),
     };
     for (const [file, [first, ...more]] of Object.entries(pages)) {
       const text = `${first!.code}${more.map(({ code }) => `{\n${code}}\n`).join('')}`;
       writeFileSync(join(directory, file), text);
     }
-    const partFiles = parts.map(({ code }, i) => {
-      writeFileSync(join(directory, `part-${i}.ts`), `${choosing.code}${code}`);
-      return `part-${i}.ts`;
-    });
+
     const options = '--noEmit --strict --skipLibCheck --module nodenext --target es2023 --lib es2023 --types node';
     const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-    const args = [compiler, ...options.split(' '), ...Object.keys(pages), ...partFiles];
+    const args = [compiler, ...options.split(' '), ...Object.keys(pages)];
     const { stdout, status } = spawnSync(process.execPath, args, { cwd: directory, encoding: 'utf8' });
     expect([stdout, status]).toEqual(['', 0]);
   } finally {
