@@ -136,6 +136,36 @@ test('rejects an edit after a concurrent change and lists every version in the h
   await dashboard.close();
 });
 
+test('does not deny a change whose response a proxy has replaced', needsChromium, async () => {
+  await client.text.put('proxied', 'off');
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[1]}`);
+  const { page } = dashboard;
+  await dashboard.go('keys?key=proxied');
+  await page.route('**/v3/kv/txn', async (route) => {
+    await route.fetch();
+    await route.fulfill({ status: 502, contentType: 'text/html', body: '<h1>Bad Gateway</h1>' });
+  });
+  const unconfirmed = 'Not confirmed: no valid response from the member (HTTP status 502)';
+  await page.getByRole('button', { name: 'Edit' }).click();
+  await page.getByRole('textbox', { name: 'Value' }).fill('on');
+  await page.getByRole('button', { name: 'Save' }).click();
+  await page.getByRole('alert').getByText(unconfirmed).waitFor();
+  expect(await page.getByRole('textbox', { name: 'Value' }).inputValue()).toBe('on');
+  expect(await client.text.get('proxied')).toBe('on');
+
+  // A failure that arrives after its dialog has closed appears as a notice.
+  const closed = new Deferred<void>();
+  await page.route('**/v3/kv/txn', (route) => closed.promise.then(() => route.fallback()));
+  await page.getByRole('button', { name: 'Delete key…' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Delete key' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Close' }).click();
+  await page.locator('dialog').waitFor({ state: 'detached' });
+  closed.resolve();
+  await page.getByRole('status').getByText(`Delete key. ${unconfirmed}`).waitFor();
+  await client.kv.delete('proxied');
+  await dashboard.close();
+});
+
 test('warns before an edit turns a JSON value into other text', needsChromium, async () => {
   const body = JSON.stringify({ key: btoa('shop/config/color'), value: btoa('{"state":30}') });
   await fetch(`http://${cluster.endpoints[1]}/v3/kv/put`, { method: 'POST', body });

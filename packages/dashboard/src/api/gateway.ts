@@ -7,7 +7,7 @@ import { loggedOut, session } from './session.ts';
 
 /** A failed call, with the member's error message. */
 export class GatewayError extends Error {
-  /** The gRPC status code; 14 (UNAVAILABLE) if the member did not respond. */
+  /** The gRPC status code; 14 (UNAVAILABLE) if no response came from the member. */
   readonly code: number;
 
   constructor(message: string, code: number) {
@@ -30,9 +30,11 @@ const unauthenticated = 16;
 /** Calls the unary method at `/v3/<path>`. Rejects with GatewayError. */
 export async function call<Result>(path: string, request: object = {}, options: CallOptions = {}): Promise<Result> {
   const response = await send(path, JSON.stringify(request), { seconds: 10, ...options });
-  const body = (await response.json().catch(() => ({}))) as { message?: string; code?: number };
-  if (response.ok) return body as Result;
-  throw callError(body.message ?? `the member responded with HTTP status ${response.status}`, body.code ?? unavailable);
+  const body: unknown = await response.json().catch(() => undefined);
+  if (response.ok && typeof body === 'object' && body !== null) return body as Result;
+  if (isMemberError(body)) throw callError(body.message, body.code);
+  // A proxy may have sent its own page, or the connection broke within the body.
+  throw new GatewayError(`no valid response from the member (HTTP status ${response.status})`, unavailable);
 }
 
 /** Returns a function that sends range requests until `signal` is aborted. */
@@ -72,7 +74,13 @@ async function send(path: string, body: string, { signal, seconds }: CallOptions
   }
 }
 
-/** Builds the error of a rejected call. An authentication error also logs the user out. */
+/** A proxy's JSON may have a `code` too, but only the gateway repeats its message as `error`. */
+function isMemberError(body: unknown): body is { readonly message: string; readonly code: number } {
+  const { error, message, code } = (body ?? {}) as Record<string, unknown>;
+  return typeof message === 'string' && error === message && typeof code === 'number';
+}
+
+/** Builds the error of a failed call. An authentication error also logs the user out. */
 function callError(message: string, code: number): GatewayError {
   if (code === unauthenticated || /user name is empty|auth store is old/.test(message)) loggedOut(true);
   return new GatewayError(message.replace(/^etcdserver: /, ''), code);

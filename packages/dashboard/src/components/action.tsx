@@ -6,6 +6,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { refresh } from '../live/poll.ts';
 import { marked } from '../text/visible.ts';
+import { FailureAlert, useFailure } from './failure.tsx';
 import { announce } from './notices.tsx';
 import { Code } from './text.tsx';
 
@@ -35,7 +36,7 @@ export interface Action {
   readonly command?: (values: Values) => string;
   /** True if the action loses data or disrupts clients. */
   readonly isDestructive?: boolean;
-  /** Performs the action and resolves with a success message. */
+  /** Performs the action and resolves with a success message. `failureOf` interprets its errors. */
   readonly run: (values: Values, progress: (text: string) => void) => Promise<string>;
 }
 
@@ -71,13 +72,12 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
     Object.fromEntries(fields.map((field) => [field.name, startOf(field)])),
   );
   const [progress, setProgress] = useState<string>();
-  const [error, setError] = useState<string>();
+  const [failure, reportError] = useFailure(title, 'Failed');
   const dialog = useRef<HTMLDialogElement>(null);
   // A modal dialog traps the focus and restores it when it closes.
   useEffect(() => dialog.current?.showModal(), []);
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
-    setError(undefined);
     setProgress('Working…');
     try {
       announce(marked(await run(values, setProgress)));
@@ -85,7 +85,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
       onDone?.();
       void refresh();
     } catch (reason) {
-      setError(reason instanceof Error ? reason.message : String(reason));
+      reportError(reason);
     }
     setProgress(undefined);
   };
@@ -104,7 +104,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
         ))}
         <div class="effect">{effect(values)}</div>
         {command !== undefined && <Command text={command(values)} />}
-        <div role="alert">{error !== undefined && <p class="failure">Failed: {error}</p>}</div>
+        <FailureAlert failure={isBusy ? undefined : failure} />
         <div class="buttons">
           <span role="status">{progress}</span>
           <button type="button" onClick={() => dialog.current?.close()}>

@@ -114,7 +114,7 @@ export function Loaded<T>({
   if (error !== undefined) {
     return (
       <p class="failure" role="alert">
-        The request failed: {error.message}.{' '}
+        Loading failed: {error.message}.{' '}
         <button type="button" onClick={reload}>
           Try again
         </button>

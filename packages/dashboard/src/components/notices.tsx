@@ -1,4 +1,4 @@
-/** Shows a temporary success message and announces it to screen readers. */
+/** Shows the outcome of an action for a few seconds, and announces it to screen readers. */
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 

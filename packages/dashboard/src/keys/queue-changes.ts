@@ -2,7 +2,9 @@
 import { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '@quorate/recipes/browser';
 import { call, GatewayError, rangeReader } from '../api/gateway.ts';
 import { numberOf, type TxnResponse } from '../api/messages.ts';
+import { beforeAnyChange, errorOfSteps, RejectedError } from '../api/outcome.ts';
 import { fromBase64, fromText, toBase64, toLossyText } from '../text/bytes.ts';
+import { counted } from '../text/format.ts';
 import { type JobRecord, jobPageSize, type ListedJob, type QueueLocation, recordOf } from './queues.ts';
 
 /** The gRPC statuses of a put whose lease has expired, and of a put into a full store. */
@@ -16,25 +18,25 @@ export async function setPaused(queue: QueueLocation, isPaused: boolean): Promis
 export async function cancelJob(queue: QueueLocation, { id, entry, worker }: ListedJob): Promise<void> {
   const cancel = (holder?: WorkerRecord): Promise<boolean> =>
     commit(queue, cancelJobTxn(queue.keys, id, entry!, holder));
-  const holder = worker === undefined ? undefined : await readWorker(queue, worker);
+  const holder = worker === undefined ? undefined : await beforeAnyChange(readWorker(queue, worker));
   const isCanceled = await cancel(holder).catch((error: unknown) => {
     // The job can still be deleted without telling its worker.
     if (error instanceof GatewayError && rejectedPutCodes.includes(error.code)) return cancel();
     throw error;
   });
-  if (!isCanceled) throw new Error('the job has finished or changed its state; reload the list');
+  if (!isCanceled) throw new RejectedError('the job has finished or changed its state; reload the list');
 }
 
 /** Makes a dead job ready again. Rejects if it has changed or a live job has its ID. */
 export async function retryDeadJob(queue: QueueLocation, job: JobRecord): Promise<void> {
   if (await commit(queue, retryDeadTxn(queue.keys, job, Date.now()))) return;
-  throw new Error('the job was already retried or removed, or another job with this ID is in the queue');
+  throw new RejectedError('the job was already retried or removed, or another job with this ID is in the queue');
 }
 
 /** Deletes a dead job. Rejects if it has changed. */
 export async function removeDeadJob(queue: QueueLocation, job: JobRecord): Promise<void> {
   if (await commit(queue, removeDeadTxn(queue.keys, job))) return;
-  throw new Error('the job was already retried or removed');
+  throw new RejectedError('the job was already retried or removed');
 }
 
 /**
@@ -46,9 +48,16 @@ export async function retryDeadJobs(
   onProgress: (retried: number) => void,
 ): Promise<{ readonly retried: number; readonly skipped: number }> {
   const totals = { retried: 0, skipped: 0 };
+  const fail = (...errors: unknown[]): never => {
+    throw errorOfSteps(errors, totals.retried === 0 ? undefined : `retried ${counted(totals.retried, 'job')}`);
+  };
   let startRevision: number | undefined;
   for (let range = queue.range('dead'); ; ) {
-    const { header, kvs = [], more } = await rangeReader()({ ...range, limit: jobPageSize });
+    const {
+      header,
+      kvs = [],
+      more,
+    } = await beforeAnyChange(rangeReader()({ ...range, limit: jobPageSize })).catch(fail);
     startRevision ??= numberOf(header?.revision);
     const retries = kvs.map(async (kv) => {
       const job = recordOf(queue.relative(kv).slice(queue.keys.list('dead').length), kv);
@@ -57,7 +66,10 @@ export async function retryDeadJobs(
       const isRetried = job.isValid && (await commit(queue, retryDeadTxn(queue.keys, job, Date.now())));
       totals[isRetried ? 'retried' : 'skipped']++;
     });
-    await Promise.all(retries);
+    const errors = (await Promise.allSettled(retries)).flatMap((one) =>
+      one.status === 'rejected' ? [one.reason] : [],
+    );
+    if (errors.length > 0) fail(...errors);
     if (!more) return totals;
     onProgress(totals.retried);
     range = { ...range, key: toBase64(`${fromBase64(kvs.at(-1)!.key)}\0`) };

@@ -9,6 +9,7 @@ import {
 } from '@quorate/recipes/browser';
 import { call } from '../api/gateway.ts';
 import { type KeyValue, numberOf, type TxnResponse } from '../api/messages.ts';
+import { beforeAnyChange, RejectedError } from '../api/outcome.ts';
 import { fromBase64, toLossyText } from '../text/bytes.ts';
 import { commit } from './queue-changes.ts';
 import { type QueueLocation, readRanges } from './queues.ts';
@@ -17,15 +18,15 @@ import { type QueueLocation, readRanges } from './queues.ts';
 export async function requestRun(queue: QueueLocation): Promise<void> {
   const { keys } = queue;
   const ranges = [{ key: queue.encode(keys.prefix + lastRunKey) }, { ...queue.under(processPrefix(keys)), limit: 1 }];
-  const [record, process] = (await readRanges(ranges)).map((range) => range?.kvs?.[0]);
-  if (record === undefined) throw new Error('the schedule does not exist');
+  const [record, process] = (await beforeAnyChange(readRanges(ranges))).map((range) => range?.kvs?.[0]);
+  if (record === undefined) throw new RejectedError('the schedule does not exist');
   // Older releases do not publish their options, and their handlers may not expect a retry.
   const { attempts, backoffMs }: RetryOptions = process === undefined ? { attempts: 1 } : parse<RetryOptions>(process);
   // `crypto.randomUUID` is missing on pages without TLS.
   const id = `requested-${crypto.getRandomValues(new BigUint64Array(1))[0]!.toString(16)}`;
   const request = { id, nowMs: Date.now(), attempts, backoffMs };
   if (await commit(queue, requestRunTxn(keys, parse<LastRun>(record), numberOf(record.mod_revision), request))) return;
-  throw new Error('another run has not finished, and runs never overlap');
+  throw new RejectedError('another run has not finished, and runs never overlap');
 }
 
 /** Rejects if a process declares the schedule or executes a run. */
@@ -34,7 +35,7 @@ export async function removeSchedule(queue: QueueLocation): Promise<void> {
     compare: inUsePrefixes(queue.keys).map((prefix) => ({ ...queue.under(prefix), target: 'VERSION', version: 0 })),
     success: [{ request_delete_range: queue.under(queue.keys.prefix) }],
   });
-  if (!succeeded) throw new Error('a process still declares the schedule or executes a run');
+  if (!succeeded) throw new RejectedError('a process still declares the schedule or executes a run');
 }
 
 function parse<T>({ value }: KeyValue): T {

@@ -36,7 +36,8 @@ export async function standbyGroups(signal: AbortSignal): Promise<readonly Group
 async function readGroup(name: string, readRange: RangeReader): Promise<GroupView> {
   const keys = new GroupKeys(name);
   const range = { key: toBase64(fromText(keys.prefix)), range_end: toBase64(fromText(keys.end)) };
-  const { kvs = [] } = await readRange({ ...range, serializable: true });
+  // Without a quorum, the stored holders have lost their roles, so a serializable read would mislead.
+  const { kvs = [] } = await readRange(range);
   const view = new GroupView(keys);
   // The view's clock only times failovers, which a single read does not observe.
   view.begin(0);

@@ -3,6 +3,7 @@
  */
 import { call } from '../api/gateway.ts';
 import { type KeyValue, numberOf, type RangeResponse, type TxnResponse } from '../api/messages.ts';
+import { RejectedError } from '../api/outcome.ts';
 import { type ByteString, fromBase64, prefixRange, toBase64 } from '../text/bytes.ts';
 
 /** One version of a key. */
@@ -48,19 +49,31 @@ export async function countPrefix(prefix: ByteString, revision: number, signal?:
 export async function writeKey(key: ByteString, value: ByteString, revision: number): Promise<number> {
   // An existing key keeps its lease.
   const put = { key: toBase64(key), value: toBase64(value), ...(revision > 0 && { ignore_lease: true }) };
-  return change(key, revision, { request_put: put });
+  return change({ key, revision, value }, { request_put: put });
 }
 
 export async function deleteKey(key: ByteString, revision: number): Promise<number> {
-  return change(key, revision, { request_delete_range: { key: toBase64(key) } });
+  return change({ key, revision, value: undefined }, { request_delete_range: { key: toBase64(key) } });
+}
+
+interface Change {
+  readonly key: ByteString;
+  readonly revision: number;
+  /** The new value; undefined for a deletion. */
+  readonly value: ByteString | undefined;
 }
 
 /** Returns the revision of the change. */
-async function change(key: ByteString, revision: number, request: object): Promise<number> {
+async function change({ key, revision, value }: Change, request: object): Promise<number> {
   const compare = [{ key: toBase64(key), target: 'MOD', mod_revision: revision }];
-  const { succeeded, header } = await call<TxnResponse>('kv/txn', { compare, success: [request] });
+  const failure = [{ request_range: { key: toBase64(key) } }];
+  const { succeeded, header, responses } = await call<TxnResponse>('kv/txn', { compare, success: [request], failure });
   if (succeeded === true) return numberOf(header.revision);
-  throw new Error(
+  const stored = responses?.[0]?.response_range?.kvs?.[0];
+  // Browsers and proxies resend a request whose connection broke, so a change can conflict with itself.
+  if ((stored && fromBase64(stored.value)) === value)
+    throw new Error(value === undefined ? 'the key is already deleted' : 'the key already has this value');
+  throw new RejectedError(
     revision === 0 ? 'the key already exists' : 'the key was modified by another client; reload it to see the change',
   );
 }

@@ -2,6 +2,7 @@
 
 import { call, stream } from '../api/gateway.ts';
 import type { Header, Member } from '../api/messages.ts';
+import { beforeAnyChange, errorOfSteps } from '../api/outcome.ts';
 import type { Action } from '../components/action.tsx';
 import { Code } from '../components/text.tsx';
 import type { MemberStatus } from '../live/members.ts';
@@ -47,10 +48,14 @@ export const disarm: Action = {
   ),
   command: () => 'kvctl alarm disarm',
   run: async () => {
-    const { alarms = [] } = await call<{ alarms?: readonly { memberID: string; alarm: string }[] }>(
-      'maintenance/alarm',
+    const { alarms = [] } = await beforeAnyChange(
+      call<{ alarms?: readonly { memberID: string; alarm: string }[] }>('maintenance/alarm'),
     );
-    for (const alarm of alarms) await call('maintenance/alarm', { action: 'DEACTIVATE', ...alarm });
+    for (const [done, alarm] of alarms.entries()) {
+      await call('maintenance/alarm', { action: 'DEACTIVATE', ...alarm }).catch((error: unknown) => {
+        throw errorOfSteps([error], done === 0 ? undefined : `disarmed ${counted(done, 'alarm')}`);
+      });
+    }
     return `${counted(alarms.length, 'alarm')} disarmed.`;
   },
 };
@@ -90,26 +95,28 @@ export const backup: Action = {
     </p>
   ),
   command: () => 'kvctl snapshot save backup.db',
-  run: async (_values, progress) => {
-    const pieces: Uint8Array<ArrayBuffer>[] = [];
-    let bytes = 0;
-    let left: string | undefined;
-    for await (const { blob, remaining_bytes } of stream<Snapshot>(
-      'maintenance/snapshot',
-      [{}],
-      new AbortController().signal,
-    )) {
-      const piece = toArray(fromBase64(blob));
-      pieces.push(piece);
-      bytes += piece.length;
-      left = remaining_bytes;
-      progress(`${size(bytes)} received, ${size(Number(left ?? 0))} remaining`);
-    }
-    if (bytes === 0 || left !== undefined) throw new Error('the snapshot download was interrupted');
-    save(new Blob(pieces), `quorate-${new Date().toISOString().slice(0, 16).replaceAll(':', '')}.db`);
-    return `Saved a snapshot of ${size(bytes)}.`;
-  },
+  run: (_values, progress) => beforeAnyChange(downloadSnapshot(progress)),
 };
+
+async function downloadSnapshot(progress: (text: string) => void): Promise<string> {
+  const pieces: Uint8Array<ArrayBuffer>[] = [];
+  let bytes = 0;
+  let left: string | undefined;
+  for await (const { blob, remaining_bytes } of stream<Snapshot>(
+    'maintenance/snapshot',
+    [{}],
+    new AbortController().signal,
+  )) {
+    const piece = toArray(fromBase64(blob));
+    pieces.push(piece);
+    bytes += piece.length;
+    left = remaining_bytes;
+    progress(`${size(bytes)} received, ${size(Number(left ?? 0))} remaining`);
+  }
+  if (bytes === 0 || left !== undefined) throw new Error('the snapshot download was interrupted');
+  save(new Blob(pieces), `quorate-${new Date().toISOString().slice(0, 16).replaceAll(':', '')}.db`);
+  return `Saved a snapshot of ${size(bytes)}.`;
+}
 
 function save(blob: Blob, name: string): void {
   const link = document.createElement('a');

@@ -4,6 +4,8 @@
  */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { RejectedError } from '../api/outcome.ts';
+import { FailureAlert, useFailure } from '../components/failure.tsx';
 import { announce } from '../components/notices.tsx';
 import { type Version, writeKey } from '../keys/version.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
@@ -22,22 +24,25 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
   const { key, value, revision } = version;
   const isText = isEditable(toText(value));
   const [text, setText] = useState(() => (isText ? toText(value)! : toHex(value)));
-  const [error, setError] = useState<string>();
+  const [failure, reportError] = useFailure('Edit value', 'Not saved');
+  const [isBusy, setBusy] = useState(false);
   const wasJson = useMemo(() => isText && jsonErrorOf(toText(value)!) === undefined, [isText, value]);
   const jsonError = wasJson ? jsonErrorOf(text) : undefined;
   const save = async (event: Event): Promise<void> => {
     event.preventDefault();
     const bytes: ByteString | undefined = isText ? fromText(text) : fromHex(text);
     if (bytes === undefined) {
-      setError('the value must consist of pairs of hex digits');
+      reportError(new RejectedError('the value must consist of pairs of hex digits'));
       return;
     }
+    setBusy(true);
     try {
       announce(`Saved at revision ${count(await writeKey(key, bytes, revision))}.`);
       onDone();
     } catch (reason) {
-      setError(reason instanceof Error ? reason.message : String(reason));
+      reportError(reason);
     }
+    setBusy(false);
   };
   return (
     <form class="editor" onSubmit={(event) => void save(event)}>
@@ -61,21 +66,16 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
           </p>
         )}
       </div>
-      <div role="alert">
-        {error !== undefined && (
-          <p class="failure">
-            Not saved: {error}.{' '}
-            <button type="button" class="small" onClick={onReload}>
-              Reload
-            </button>
-          </p>
-        )}
-      </div>
+      <FailureAlert failure={isBusy ? undefined : failure}>
+        <button type="button" class="small" onClick={onReload}>
+          Reload
+        </button>
+      </FailureAlert>
       <div class="buttons">
         <button type="button" onClick={onDone}>
           Cancel
         </button>
-        <button type="submit" class="main">
+        <button type="submit" class="main" disabled={isBusy}>
           {jsonError === undefined ? 'Save' : 'Save anyway'}
         </button>
       </div>

@@ -1,0 +1,90 @@
+/**
+ * Decides what a failed action may tell the user. An action counts as rejected only with proof that
+ * it changed nothing. Every other error leaves its outcome unknown, including errors of the page itself.
+ */
+import { GatewayError } from './gateway.ts';
+
+/** The error of an action that changed nothing, such as a transaction whose comparison failed. */
+export class RejectedError extends Error {}
+
+export interface Failure {
+  /** True if no attempt so far has changed anything, or can still do so. */
+  readonly isRejected: boolean;
+  /** Complete sentences for the user. */
+  readonly text: string;
+}
+
+export interface FailureContext {
+  /** Starts the text of a rejection, such as `Not saved`. */
+  readonly label: string;
+  /** The failure of the previous attempt at the same action. */
+  readonly previous?: Failure | undefined;
+}
+
+/** The gRPC statuses that a member sends only for a request without effect. */
+const rejectionCodes: ReadonlySet<number> = new Set(
+  Object.values({
+    invalidArgument: 3,
+    notFound: 5,
+    permissionDenied: 7,
+    resourceExhausted: 8,
+    failedPrecondition: 9,
+    outOfRange: 11,
+    unimplemented: 12,
+    dataLoss: 15,
+    unauthenticated: 16,
+  }),
+);
+
+/** etcd's rejection of an unsafe membership change. It shares its status with timeouts. */
+const unhealthyText = 'unhealthy cluster';
+
+const advice = 'Check before you try again.';
+
+export function failureOf(error: unknown, { label, previous }: FailureContext): Failure {
+  const reason = messageOf(error);
+  if (error instanceof IncompleteError) {
+    const rest = isRejection(error.cause)
+      ? 'The rest was rejected.'
+      : `More changes may have been applied, or may still be. ${advice}`;
+    return { isRejected: false, text: `Incomplete: ${reason}. ${rest}` };
+  }
+  if (!isRejection(error)) {
+    const text = `Not confirmed: ${reason}. The change may have been applied, or may still be. ${advice}`;
+    return { isRejected: false, text };
+  }
+  if (previous?.isRejected === false) {
+    const text = `This attempt had no effect: ${reason}. An earlier attempt may have been applied. ${advice}`;
+    return { isRejected: false, text };
+  }
+  return { isRejected: true, text: `${label}: ${reason}.` };
+}
+
+/** Awaits a step that comes before any change, so that even its timeout is a rejection. */
+export async function beforeAnyChange<T>(step: Promise<T>): Promise<T> {
+  try {
+    return await step;
+  } catch (error) {
+    throw new RejectedError(messageOf(error), { cause: error });
+  }
+}
+
+/**
+ * Returns the error of an action with several steps, given those of its failed steps. `done`
+ * describes what the other steps changed, if anything, such as `retried 2 jobs`.
+ */
+export function errorOfSteps(errors: readonly unknown[], done: string | undefined): unknown {
+  const cause = errors.find((error) => !isRejection(error)) ?? errors[0];
+  return done === undefined ? cause : new IncompleteError(`${done}, then stopped: ${messageOf(cause)}`, { cause });
+}
+
+class IncompleteError extends Error {}
+
+function isRejection(error: unknown): boolean {
+  if (error instanceof RejectedError) return true;
+  return error instanceof GatewayError && (rejectionCodes.has(error.code) || error.message === unhealthyText);
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
