@@ -3,6 +3,7 @@
  * afterward.
  */
 import { Exit, ExitError } from './exit.ts';
+import { shellWord } from './hint-command.ts';
 import type { Session } from './session.ts';
 import { type ByteString, toBytes } from './text/bytes.ts';
 import { quote } from './text/quote.ts';
@@ -11,10 +12,12 @@ import { quote } from './text/quote.ts';
 export const checkTimeoutMs = 30_000;
 
 /** Returns a revision at which the prefix is empty. Throws ExitError if it has keys. */
-export async function requireEmptyPrefix({ client, call }: Session, prefix: ByteString): Promise<number> {
+export async function requireEmptyPrefix({ client, call, kvctl }: Session, prefix: ByteString): Promise<number> {
   const { kvs, header } = await client.kv.get(toBytes(prefix), { prefix: true, limit: 1 }, call);
   if (kvs.length === 0) return header.revision;
-  const advice = `Delete with 'kvctl del --prefix ${prefix}' first`;
+  const deletion = `${kvctl} del --prefix ${prefix.startsWith('-') ? '-- ' : ''}${shellWord(prefix)}`;
+  // The empty prefix covers the whole store.
+  const advice = prefix === '' ? 'Choose another --prefix' : `Delete with '${deletion}' first`;
   throw new ExitError(Exit.invalidInput, `prefix ${quote(prefix)} has keys. ${advice}`);
 }
 

@@ -144,3 +144,13 @@ test.each(['perf', 'datascale'])('check %s rejects an unknown load and a non-emp
     stderr: `Error: prefix "a" has keys. Delete with 'kvctl del --prefix a' first\n`,
   });
 });
+
+test.each([
+  ['a/', "Delete with 'kvctl --endpoints=b:1 del --prefix a/' first"],
+  ['-a b', "Delete with 'kvctl --endpoints=b:1 del --prefix -- '-a b'' first"],
+  ['', 'Choose another --prefix'],
+])('the advice for the used prefix "%s" deletes nothing else', async (prefix, advice) => {
+  const full = cluster().respond(range, { header, kvs: [KeyValue.create({ key: Buffer.from('a') })], count: 1 });
+  const { stderr } = await full.run(['check', 'perf', '--endpoints=b:1', `--prefix=${prefix}`]);
+  expect(stderr).toBe(`Error: prefix "${prefix}" has keys. ${advice}\n`);
+});

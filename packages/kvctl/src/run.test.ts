@@ -2,6 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import {
+  authService,
   clusterService,
   KeyValue,
   kvService,
@@ -405,6 +406,26 @@ describe('endpoints', () => {
     expect(stderr).toBe('Warning: endpoint a:1: connect ECONNREFUSED a:1\nError: context deadline exceeded\n');
   });
 
+  test.each([
+    [0n, 'Warning: the cluster has no leader; a:1 is reachable but has no leader\n'],
+    [2n, ''],
+  ])('explains a timeout if the leader is %s', async (leader, warning) => {
+    const outcome = await new FakeCluster()
+      .reject(kv.put, Status.DEADLINE_EXCEEDED, 'context deadline exceeded')
+      .respond(status, { header, leader })
+      .run('put k v --endpoints a:1');
+    expect(outcome).toMatchObject({ code: 1, stderr: `${warning}Error: context deadline exceeded\n` });
+  });
+
+  test('says that a login timed out for lack of a leader', async () => {
+    const outcome = await new FakeCluster()
+      .reject(authService.methods.authenticate, Status.DEADLINE_EXCEEDED, 'context deadline exceeded')
+      .reject(clusterService.methods.memberList, Status.UNAVAILABLE, 'etcdserver: no leader')
+      .run('get k --endpoints a:1 --user ada:secret');
+    const stderr = 'Warning: endpoint a:1 has no leader\nError: context deadline exceeded\n';
+    expect(outcome).toMatchObject({ code: 2, stderr });
+  });
+
   test('rejects a malformed endpoint immediately', async () => {
     expect(await cluster().run('get k --endpoints nowhere')).toMatchObject({
       code: 2,
@@ -502,7 +523,9 @@ describe('endpoints', () => {
   test('--cluster fails if the member list is unavailable', async () => {
     expect(await new FakeCluster().run('endpoint status --cluster --command-timeout 1s')).toMatchObject({
       code: 1,
-      stderr: 'Error: failed to fetch endpoints from etcd cluster member list: context deadline exceeded\n',
+      stderr:
+        'Warning: endpoint 127.0.0.1:2379: connect ECONNREFUSED 127.0.0.1:2379\n' +
+        'Error: failed to fetch endpoints from etcd cluster member list: context deadline exceeded\n',
     });
   });
 });

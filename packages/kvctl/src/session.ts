@@ -5,10 +5,12 @@
 import type { LogFields, Logger } from '@quorate/base';
 import { type CallOptions, Client, type ClientOptions, KvError, RpcError, type TlsOptions } from '@quorate/client';
 import { defaultTransport, errorText, type OwnerSocket } from '@quorate/client/internal';
+import { isDiskFullText } from '@quorate/proto';
 import type { CommandLine } from './command.ts';
 import { resolveCredentials } from './credentials.ts';
 import { Exit, ExitError } from './exit.ts';
 import { clientOptions, type Globals, readGlobals } from './globals.ts';
+import { commandOf } from './hint-command.ts';
 import type { SrvRecord, Terminal } from './io.ts';
 import { noSpaceHint } from './no-space-hint.ts';
 import { Format } from './print/formats.ts';
@@ -23,6 +25,8 @@ export interface Session {
   readonly longCall: CallOptions;
   readonly globals: Globals;
   readonly terminal: Terminal;
+  /** The start of a command in a hint: `kvctl` with the flags that select this store. */
+  readonly kvctl: ByteString;
   /** TLS options. If undefined, TLS is used only when an endpoint's scheme requires it. */
   readonly tls: TlsOptions | undefined;
   /**
@@ -34,6 +38,10 @@ export interface Session {
   readonly openDestination: (instead: Partial<Globals>) => Client;
 }
 
+const probeTimeoutMs = 500;
+
+const stoppedHint =
+  'Hint: the application must be running, with shared: true. Start it, and run this command while it runs.\n';
 const dataDirHint = 'Hint: KVCTL_DATA_DIR names this directory. To use endpoints, unset it or pass --endpoints.\n';
 
 /** The commands that contact a member and change nothing in its cluster. */
@@ -90,7 +98,7 @@ export async function withSession(options: SessionOptions, body: (session: Sessi
   const socket = new SocketPath(toText(dataDir));
   try {
     if (!(await socket.exists())) {
-      const hint = globals.isDataDirOptional ? dataDirHint : '';
+      const hint = stoppedHint + (globals.isDataDirOptional ? dataDirHint : '');
       throw new ExitError(Exit.badConnection, `no process has opened ${dataDir} with shared: true`, hint);
     }
     const anonymous = { user: '', password: '', authJwtToken: '', cert: '', key: '', cacert: '', discoverySrv: '' };
@@ -154,11 +162,13 @@ async function runSession(
   const call = { timeoutMs: globals.commandTimeout };
   const longCall = globals.hasCommandTimeout ? call : {};
   try {
-    if (logsIn) await logIn(client, { terminal, limits: waits ? {} : call });
-    await body({ client, format, call, longCall, globals, terminal, tls: options.tls, open, openDestination });
+    if (logsIn) await logIn({ client, terminal, open }, waits ? {} : call);
+    const kvctl = commandOf(target, terminal.io.env);
+    await body({ client, format, call, longCall, globals, terminal, kvctl, tls: options.tls, open, openDestination });
   } catch (error) {
     const cause = error instanceof ExitError ? error.cause : error;
-    if (cause instanceof KvError && cause.code === 'noSpace') {
+    // The error of a full disk has its own advice.
+    if (cause instanceof KvError && cause.code === 'noSpace' && !isDiskFullText(cause.message)) {
       const status = await destination.client.maintenance.status(undefined, call).catch(() => undefined);
       terminal.err(noSpaceHint(destination.target, terminal.io.env, status?.header?.revision));
     }
@@ -170,15 +180,27 @@ async function runSession(
 
 /** Authenticates, and throws ExitError with etcdctl's exit code on failure. */
 async function logIn(
-  client: Client,
-  { terminal, limits }: { readonly terminal: Terminal; readonly limits: Pick<CallOptions, 'timeoutMs'> },
+  { client, terminal, open }: Pick<Session, 'client' | 'terminal' | 'open'>,
+  limits: Pick<CallOptions, 'timeoutMs'>,
 ): Promise<void> {
   try {
     await client.login(limits);
   } catch (error) {
     explain(terminal, error);
+    if (error instanceof RpcError && error.sent) await warnIfLeaderless(open({ user: '', password: '' }), terminal);
     throw new ExitError(Exit.badConnection, fromText(errorText(error)));
   }
+}
+
+/** The client cannot explain the timeout of a login, because status requests need one. This probe does not. */
+async function warnIfLeaderless(anonymous: Client, terminal: Terminal): Promise<void> {
+  const probe = async (endpoint: string): Promise<void> => {
+    const call = { endpoint, requireLeader: true, retry: 'never', timeoutMs: probeTimeoutMs } as const;
+    const error = await anonymous.cluster.memberList({ linearizable: false }, call).catch((error: unknown) => error);
+    if (error instanceof KvError && error.code === 'noLeader')
+      terminal.err(`Warning: endpoint ${fromText(endpoint)} has no leader\n`);
+  };
+  await Promise.all(anonymous.endpoints.map(probe));
 }
 
 /** Returns the output format for a command that does not contact the cluster. Throws ExitError. */
@@ -187,11 +209,15 @@ export function chosenFormat({ terminal, line }: { terminal: Terminal; line: Com
   return new Format(globals.writeOut, terminal, { hex: globals.hex });
 }
 
-/** Prints the connection error behind "context deadline exceeded", which etcd's error text leaves out. */
+/** Prints the connection error or the lack of a leader behind "context deadline exceeded", which etcd's error text leaves out. */
 export function explain(terminal: Terminal, error: unknown): void {
-  const cause = error instanceof RpcError ? error.cause : undefined;
-  if (!(cause instanceof RpcError)) return;
-  terminal.err(`Warning: endpoint ${fromText(cause.endpoint)}: ${printable(cause.details)}\n`);
+  if (!(error instanceof RpcError)) return;
+  const { cause, message, details } = error;
+  if (cause instanceof RpcError)
+    terminal.err(`Warning: endpoint ${fromText(cause.endpoint)}: ${printable(cause.details)}\n`);
+  // The client appends the status of each endpoint to the message of a timeout.
+  const explanation = message.slice(`${details}: `.length);
+  if (explanation.includes('has no leader')) terminal.err(`Warning: ${printable(explanation)}\n`);
 }
 
 /**

@@ -194,7 +194,10 @@ describe('a restore', () => {
       runKvctlHere({ args: `snapshot ${line}`.split(' ') }, '127.0.0.1:1');
     const complaint = { code: 128, stderr: 'Error: --mark-compacted required if --revision-bump > 0\n' };
     expect(await run('restore x --data-dir y --bump-revision 5')).toMatchObject(complaint);
-    expect(await run('restore x --data-dir y --mark-compacted')).toMatchObject(complaint);
+    expect(await run('restore x --data-dir y --mark-compacted')).toMatchObject({
+      code: 128,
+      stderr: `Hint: --mark-compacted needs --bump-revision.\n${complaint.stderr}`,
+    });
     expect(await run('restore x')).toMatchObject({ code: 1, stderr: 'Error: required flag(s) "data-dir" not set\n' });
     expect(await run(`restore ${byKvctl.file} --data-dir ${directory}/y --name z`)).toMatchObject({
       code: 1,

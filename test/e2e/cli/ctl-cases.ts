@@ -545,7 +545,7 @@ export const leaseCases: readonly CtlCase[] = [
 const namesItself: Difference = {
   from: always,
   because: 'each names itself, and some without quotes',
-  kvctl: { code: 3, stderr: /^Error: prefix "p\/" has keys\. Delete with 'kvctl del --prefix p\/' first\n$/ },
+  kvctl: { code: 3, stderr: /^Error: prefix "p\/" has keys\. Delete with '.*kvctl .*del --prefix p\/' first\n$/ },
 };
 
 /**

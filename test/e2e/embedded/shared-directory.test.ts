@@ -85,7 +85,9 @@ test('kvctl --data-dir has full access to the running member, also at a long pat
   expect(defrag.stdout).toContain('Finished defragmenting etcd member');
   expect(conflict.stderr).toContain('--endpoints cannot be combined with --data-dir');
   await db.close();
-  expect((await kvctl('get', 'hello')).stderr).toContain('no process has opened');
+  expect((await kvctl('get', 'hello')).stderr).toMatch(
+    /no process has opened.*\nHint: the application must be running/,
+  );
 });
 
 test('KVCTL_DATA_DIR selects the same store whether or not the application is running', async () => {

@@ -133,7 +133,10 @@ class Report<T> {
  * Returns the configured endpoints or, with `--cluster`, the client URLs of all members. Throws
  * ExitError if the member list is unavailable.
  */
-export async function endpointsOf({ client, call, terminal }: Session, isCluster: boolean): Promise<readonly string[]> {
+export async function endpointsOf(
+  { client, call, terminal, kvctl }: Session,
+  isCluster: boolean,
+): Promise<readonly string[]> {
   if (!isCluster) return client.endpoints;
   try {
     const { members } = await client.cluster.memberList({}, call);
@@ -142,11 +145,12 @@ export async function endpointsOf({ client, call, terminal }: Session, isCluster
     if (skipped.length > 0) {
       terminal.err(
         `Warning: --cluster skips members without client URLs (${skipped.length} of ${members.length}). ` +
-          'On their hosts, use --data-dir without --cluster, or check a fleet with "kvctl fleet status".\n',
+          `On their hosts, use --data-dir without --cluster, or check a fleet with "${kvctl} fleet status".\n`,
       );
     }
     return members.flatMap((member) => member.clientURLs);
   } catch (error) {
+    explain(terminal, error);
     const reason = fromText(errorText(error));
     throw new ExitError(Exit.error, `failed to fetch endpoints from etcd cluster member list: ${reason}`);
   }

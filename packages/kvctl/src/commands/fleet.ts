@@ -34,7 +34,10 @@ const statusCommand: Command = command({
         throw error;
       });
       if (status.seats > 0) return show(status);
-      throw new ExitError(Exit.error, 'this member does not run with cluster.voters; use "kvctl member list"');
+      throw new ExitError(
+        Exit.error,
+        `this member does not run with cluster.voters; use "${session.kvctl} member list"`,
+      );
     });
   },
 });

@@ -84,6 +84,8 @@ export async function restoreMember(
   if (flags.dataDir === '') throw new ExitError(Exit.error, 'required flag(s) "data-dir" not set');
   if (flags.bumpRevision < 0) throw new ExitError(Exit.error, '--bump-revision must not be negative');
   if (flags.bumpRevision > 0 !== flags.markCompacted) {
+    // etcdutl's message names a flag that does not exist.
+    if (flags.markCompacted) terminal.err('Hint: --mark-compacted needs --bump-revision.\n');
     throw new ExitError(Exit.badArgs, '--mark-compacted required if --revision-bump > 0');
   }
   const { restoreDataDir } = await import('@quorate/backup');
