@@ -20,12 +20,12 @@ export interface DiscoveryOptions {
   readonly bootstrapExpect?: number;
   /**
    * Lets [any number of replicas](../fleet.md) run the same `open`. This
-   * many are voters; the others are clients that hold no data and replace voters that leave. Use 3
+   * many are voters; the others are spares that hold no data and replace voters that leave. Use 3
    * or 5. Requires `join`. Default: members are added and removed manually.
    */
   readonly voters?: number;
   /**
-   * Time in milliseconds that a voter may be disconnected, stalled or crash-looping before a client
+   * Time in milliseconds that a voter may be disconnected, stalled or crash-looping before a spare
    * replaces it. Set it above the duration of a restart. Requires `voters`. Default: 60,000.
    */
   readonly voterGraceMs?: number;

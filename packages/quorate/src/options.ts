@@ -84,7 +84,7 @@ interface CommonOptions extends PortOptions {
   readonly exactlyOnce?: boolean | undefined;
   /**
    * Whether this member serves linearizable reads from its own state, under a read lease. Writes
-   * then wait for this member, and for about 500 ms if it fails. It assumes that clock rates differ
+   * then wait for this member, and for up to 600 ms if it fails. It assumes that clock rates differ
    * by at most 25%, and prevents a rollback to 0.10.0. Default: false.
    */
   readonly localReads?: boolean | undefined;

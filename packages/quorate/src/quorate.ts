@@ -134,7 +134,7 @@ export class Quorate extends Services {
   /**
    * With `cluster.voters`, gives up this replica's seat before it shuts down for good. Resolves
    * once another replica has taken the seat, or promptly if this one has none. The replica then
-   * holds no data, and remains a client that is never promoted. With `shared`, that holds for the
+   * holds no data, and remains a spare that is never promoted. With `shared`, that holds for the
    * host until the last of its processes has exited. Call {@link close} next.
    *
    * Rejects with a timeout error after `timeoutMs` (default: 30 seconds) if no other replica is

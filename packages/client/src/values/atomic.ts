@@ -21,7 +21,11 @@ export interface AtomicPutOptions extends Pick<PutOptions, 'lease' | 'ignoreLeas
   readonly ttl?: number;
 }
 
-/** Typed access to values inside a transaction, the counterpart of {@link Values}. */
+/**
+ * The part of {@link AtomicTransactionValues} that reads and writes single keys.
+ *
+ * @hidden
+ */
 export interface AtomicValues<Base> {
   /**
    * Returns the value, or undefined if the key does not exist. Sees the transaction's own writes.
@@ -31,7 +35,11 @@ export interface AtomicValues<Base> {
   put<Value extends Base = Base>(key: Bytes, value: Value, options?: AtomicPutOptions): void;
 }
 
-/** The reads and writes of one transaction. Valid only until the callback returns. */
+/**
+ * The part of {@link AtomicTransaction} that reads and writes single keys.
+ *
+ * @hidden
+ */
 export interface Atomic {
   /** Reads and writes JSON values: `await atomic.json.get<User>('user/1')`. */
   readonly json: AtomicValues<unknown>;
@@ -52,7 +60,7 @@ export interface Atomic {
   delete(key: Bytes): void;
 }
 
-/** Options of {@link AtomicValuesWithRanges.map}. */
+/** Options of {@link AtomicTransactionValues.map}. */
 export interface AtomicMapOptions extends KeyBounds {
   /** Returns the keys in descending order. */
   readonly reverse?: boolean;
@@ -70,8 +78,35 @@ export interface AtomicMapOptionsInit extends Omit<AtomicMapOptions, 'after' | '
   readonly limit?: number | undefined;
 }
 
-/** Typed access to values and ranges inside a transaction. */
+/**
+ * An {@link AtomicValues} that also reads ranges.
+ *
+ * @hidden
+ */
 export interface AtomicValuesWithRanges<Base> extends AtomicValues<Base> {
+  /** Reads the keys under `prefix` into a Map, as {@link AtomicTransactionValues.map} describes. */
+  map<Value extends Base = Base>(prefix: Bytes, options?: AtomicMapOptions): Promise<Map<string, Value>>;
+}
+
+/**
+ * An {@link Atomic} that also reads ranges.
+ *
+ * @hidden
+ */
+export interface AtomicWithRanges extends Atomic {
+  /** Reads and writes JSON values: `await atomic.json.map<User>('user/', { limit: 10 })`. */
+  readonly json: AtomicValuesWithRanges<unknown>;
+  /** Reads and writes string values. */
+  readonly text: AtomicValuesWithRanges<string>;
+}
+
+/** The `json` and `text` of an {@link AtomicTransaction}: typed access to values and ranges, like {@link Values}. */
+export interface AtomicTransactionValues<Base> extends AtomicValuesWithRanges<Base> {
+  /**
+   * Returns the values of several keys in the same order, with undefined for each key that does not
+   * exist. Works like `get` for each key, in fewer requests.
+   */
+  getMany<Value extends Base = Base>(keys: Iterable<Bytes> & object): Promise<(Value | undefined)[]>;
   /**
    * Reads the keys under `prefix` into a Map, in key order. Sees the transaction's own writes. The
    * commit conflicts if a key was added, modified or deleted in the range, which ends at the last
@@ -80,31 +115,15 @@ export interface AtomicValuesWithRanges<Base> extends AtomicValues<Base> {
    * Without `readOnly`, the range and each of its keys count toward the server's limit of operations
    * per transaction, 128 by default. Beyond it, `atomically` rejects and writes nothing.
    */
-  map<Value extends Base = Base>(prefix: Bytes, options?: AtomicMapOptions): Promise<Map<string, Value>>;
-}
-
-/** An {@link Atomic} that also reads ranges. */
-export interface AtomicWithRanges extends Atomic {
-  /** Reads and writes JSON values: `await atomic.json.map<User>('user/', { limit: 10 })`. */
-  readonly json: AtomicValuesWithRanges<unknown>;
-  /** Reads and writes string values. */
-  readonly text: AtomicValuesWithRanges<string>;
-}
-
-/** The `json` and `text` of an {@link AtomicTransaction}. */
-export interface AtomicTransactionValues<Base> extends AtomicValuesWithRanges<Base> {
-  /**
-   * Returns the values of several keys in the same order, with undefined for each key that does not
-   * exist. Works like `get` for each key, in fewer requests.
-   */
-  getMany<Value extends Base = Base>(keys: Iterable<Bytes> & object): Promise<(Value | undefined)[]>;
-  /** Reads the keys under `prefix` into a Map, as {@link AtomicValuesWithRanges.map} describes. */
   map<Value extends Base = Base>(prefix: Bytes, options?: AtomicMapOptionsInit): Promise<Map<string, Value>>;
   /** Deletes a key when the transaction commits. */
   delete(key: Bytes): void;
 }
 
-/** The argument of the callback of {@link atomically}. Its methods can be destructured. */
+/**
+ * The argument of the callback of {@link atomically}: the reads and writes of one transaction. It is
+ * valid only until the callback returns. Its methods can be destructured.
+ */
 export interface AtomicTransaction extends AtomicWithRanges {
   /** Reads and writes JSON values: `await atomic.json.getMany<User>(['user/1', 'user/2'])`. */
   readonly json: AtomicTransactionValues<unknown>;

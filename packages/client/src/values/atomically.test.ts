@@ -269,6 +269,13 @@ describe('atomically', () => {
   });
 });
 
+test('names the missing client if the callback comes first', async () => {
+  const withoutClient = atomically as (...args: unknown[]) => Promise<unknown>;
+  await expect(withoutClient(async () => 1)).rejects.toStrictEqual(
+    new TypeError('atomically needs a client or an open member, and then a function: atomically(db, body)'),
+  );
+});
+
 describe('isolation', () => {
   test('rejects an unknown isolation level', async () => {
     const isolation = 'snapshot' as Isolation;

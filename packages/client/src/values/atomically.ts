@@ -69,6 +69,8 @@ export async function atomically<T, Kind extends string = 'real'>(
   body: (atomic: AtomicArguments[Kind]) => Promise<T> | (T & SynchronousResults[Kind]),
   options: AtomicOptions = {},
 ): Promise<T> {
+  if (typeof body !== 'function')
+    throw new TypeError('atomically needs a client or an open member, and then a function: atomically(db, body)');
   const parsed = parseOptions('atomically', options, atomicNames);
   const { isolation = 'serializableSnapshot', readOnly = false, prefetch = [], retry = 'safe', timeoutMs } = parsed;
   if (!isolations.includes(isolation))
