@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { atomically, Client, open } from 'quorate';
 import { transformSync } from 'rolldown/utils';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { runKvctl, runModule } from '../../support/cli/kvctl.ts';
@@ -170,6 +171,28 @@ test('after the erasure in docs/data-modeling.md, no remaining file contains the
   };
   expect(placesOf('@example.com')).toEqual(['data']);
   expect(placesOf('Lovelace')).toEqual(['clean.db', 'data', 'data-new']);
+});
+
+test('the table of common errors has the text of each mistake', async () => {
+  const page = readFileSync(join(root, 'docs', 'troubleshooting.md'), 'utf8');
+  const table = page.split('## Common errors')[1]!.split('\n#')[0]!;
+  const texts = [...table.matchAll(/^\| (`.*?`) \|/gm)].flatMap(([, cell]) => cell!.slice(1, -1).split('`, `'));
+  const db = await open({ inMemory: true });
+  const client = new Client({ endpoints: [`127.0.0.1:${(await freePorts(1))[0]}`] });
+  onTestFinished(() => client.close());
+  const keys = Array.from({ length: 200 }, (_, i) => `key/${i}`);
+  await db.text.putAll(keys.map((key) => [key, 'value']));
+  await db.compact();
+  const mistakes = [
+    () => client.text.get('key', { timeoutMs: 200 }),
+    () => db.text.put('key', 'x'.repeat(2_000_000)),
+    () => atomically(db, ({ text }) => keys.map((key) => text.delete(key))),
+    () => atomically(db, async ({ text }) => text.put('count', String((await text.map('key/')).size))),
+    () => db.kv.get('key', { revision: 1 }),
+    () => db.close().then(() => db.text.get('key')),
+  ];
+  const listed = expect.toSatisfy((message: string) => texts.some((text) => message.includes(text)));
+  for (const mistake of mistakes) await expect(mistake()).rejects.toMatchObject({ message: listed });
 });
 
 test('the examples compile as strict TypeScript', () => {

@@ -32,6 +32,10 @@ function blocks(page: string, language: string): string[] {
   return [...page.matchAll(pattern)].map((match) => match[1]!.replaceAll('npx --no -- ', ''));
 }
 
+/** Derives the rehearsal from the commands of a restore, as the one-host guide describes. */
+const rehearsalOf = (restore: string): string =>
+  restore.replace(/^mv .*\n/, '').replace('--data-dir data', '--data-dir restored');
+
 /** A directory in which quorate is installed. */
 class Project {
   readonly directory = mkdtempSync(join(tmpdir(), 'quorate-guide-'));
@@ -123,12 +127,13 @@ test('the one-host guide runs a service, and restores it', needs('date'), async 
   const service = project.start(start!);
   await service.says(/started/);
   await project.until(put!, 'OK');
-  // The rehearsal can be repeated.
-  await project.run(`${backUp}kvctl --data-dir data put hello lost\n${restore}${restore}`);
+  await project.run(`${backUp}${rehearsalOf(restore!)}kvctl --data-dir data put hello lost`);
   service.signal('SIGTERM');
   expect(await service.ended()).toMatchObject({ end: 0 });
 
-  await project.run('mv data old; mv restored data');
+  await project.run(restore!);
+  // A second restore must not overwrite the data that the first one moved aside.
+  await expect(project.run(restore!)).rejects.toThrow('data.old');
   const restored = project.start(start!);
   await restored.says(/started/);
   await project.until('kvctl --data-dir data get hello', 'world');
@@ -144,7 +149,8 @@ test('the production guide runs a fleet, and restores it', needs('curl and opens
     .replaceAll('10.0.0.', '127.0.0.')
     .replaceAll(':2380', `:${peerPort}`)
     .replaceAll(/:2381\b/g, `:${metricsPort}`);
-  const [secret, start, ready, status, backUp, restore] = blocks(page, 'sh');
+  const [secret, start, ready, status] = blocks(page, 'sh');
+  const [, , , backUp, restore] = blocks(read('docs/shared-directory.md'), 'sh');
   const hosts = [new Project(), new Project(), new Project()];
   const first = hosts[0]!;
   const secretPath = join(first.directory, 'peer-secret');
@@ -164,9 +170,10 @@ test('the production guide runs a fleet, and restores it', needs('curl and opens
   };
 
   const replicas = await startAll();
-  await first.run(`${backUp}${restore}kvctl --data-dir data put hello world`);
+  const rehearsal = `rm -rf restored\n${rehearsalOf(restore!)}`;
+  await first.run(`${backUp}${rehearsal}kvctl --data-dir data put hello world`);
   // Both steps can be repeated. A snapshot's name changes once per second.
-  await first.until(`${backUp}${restore}`, 'Restored');
+  await first.until(`${backUp}${rehearsal}`, 'Restored');
   const nextRevision = async (): Promise<number> =>
     JSON.parse(await first.run('kvctl --data-dir data put later value -w json')).header.revision;
   const lostRevision = await nextRevision();
