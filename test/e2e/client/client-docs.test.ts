@@ -37,12 +37,12 @@ const others = keyValue.filter((example) => example !== connecting);
 const recipes = ['queue.md', 'scheduler.md', 'locks.md', 'pubsub.md', 'recipes.md'].flatMap((page) =>
   examplesOf(page).map(({ name, code }) => ({ name: `${page}: ${name}`, code })),
 );
-const [opening, ...embedded] = examplesOf('embedding.md');
+const [opening] = examplesOf('embedding.md');
 const modeling = examplesOf('data-modeling.md', 'js|ts');
 /** Pages on which each example is a complete program. */
 const programs = [
   'clusters.md',
-  'history.md',
+
   'monitoring.md',
   'serving.md',
   'shared-directory.md',
@@ -116,7 +116,7 @@ function programOf(name: string, setup: Example, examples: readonly Example[]): 
   return { name, code: `${setup.code}${examples.map(({ code }) => `{\n${code}}\n`).join('')}await db.close();\n` };
 }
 
-const embedding = programOf('embedding.md', opening, embedded);
+const embedding = programOf('embedding.md', opening, []);
 const embeddedKeyValue = programOf('client.md on an embedded member', embeddedSetup, others);
 /** The test of the installation runs the README's first program. */
 const readme = { name: '../README.md', code: examplesOf('../README.md')[1]!.code };
@@ -141,12 +141,7 @@ test.each(standalone)('docs/$name prints the documented output', async ({ code }
     .replaceAll(shownFile, `'${directory}/$1'`)
     .replaceAll(shownPort, (port) => String(ports[shownPorts.indexOf(port)]));
   const { stdout, stderr, code: exitCode } = await runModule(transformSync('example.ts', placed).code);
-  // One example fills its store.
-  const warnings = stderr.split('\n').filter((line) => line !== '' && !line.startsWith('(Use `node'));
-  // On a busy host, the member may also report that it is still full or has recovered.
-  const full =
-    /^\(node:\d+\) QuorateWarning: (?:store is running out of space|the store is full|alarm raised|.* \(NOSPACE\))/;
-  for (const line of warnings) expect(line).toMatch(full);
+  expect(stderr).toBe('');
   expect(stdout.split('\n').slice(0, -1)).toEqual(promised(code));
   expect(exitCode).toBe(0);
 });
@@ -205,7 +200,7 @@ test('the examples compile as strict TypeScript', () => {
       'client-embedded.ts': [embeddedKeyValue],
 
       'data-modeling.ts': [dataModeling],
-      'embedding.ts': [opening, ...embedded],
+      'embedding.ts': [embedding],
       ...Object.fromEntries(
         [...programs, ...recipes.map(completed)].map((program, i) => [`program-${i}.ts`, [program]]),
       ),

@@ -531,7 +531,8 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
 
   test('the crash recovery property passes, and fails if a write is not awaited', async () => {
     linkPackages(app, ['fast-check']);
-    const source = simulationExample('crash-recovery.test.mjs').replace('numRuns: 10', 'numRuns: 3, seed: 1');
+    const example = readFileSync(join(root, 'examples', 'crash-recovery.test.mjs'), 'utf8');
+    const source = example.replace('numRuns: 10', 'numRuns: 3, seed: 1');
     const hasty = source.replace('await db.text.put', 'db.text.put').replace('seed: 1', 'seed: 1, endOnFailure: true');
     const [broken, correct] = await Promise.all([outputOf('hasty', hasty), outputOf('durable', source)]);
     expect(broken.code).toBe(1);
