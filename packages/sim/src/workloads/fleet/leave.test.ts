@@ -40,7 +40,7 @@ test('of two voters that leave together under a new leader, one exits and the ot
     await fleet.expectService('after both have left');
   }));
 
-// In about 25% of the seeds, a voter still waits for its timeout, which is a known issue.
+// In about 20% of the seeds, such as 8 and 9, a voter still waits for its timeout, which is a known issue.
 test.each([1, 2])('a fleet with a spare shuts down quickly if the SIGTERMs are 400 ms apart (seed %i)', (seed) =>
   withFleet({ seed, replicas: 4 }, async (fleet) => {
     const { scheduler } = fleet.context;
