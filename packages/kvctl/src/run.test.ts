@@ -1,4 +1,6 @@
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import {
@@ -240,6 +242,20 @@ describe('the environment', () => {
       code,
       requests: { length: code === 0 ? 1 : 0 },
       stderr: expect.stringContaining(text),
+    });
+  });
+
+  test.skipIf(process.platform === 'win32')('asks to start an application that left its socket behind', async () => {
+    const root = mkdtempSync(join(tmpdir(), 'kvctl-'));
+    onTestFinished(() => rmSync(root, { recursive: true }));
+    mkdirSync(join(root, 'socket.tmp'), { mode: 0o700 });
+    const server = createServer().listen(join(root, 'socket.tmp', 'member'));
+    onTestFinished(() => void server.close());
+    await once(server, 'listening');
+    // The fake transport refuses the connection.
+    expect(await new FakeCluster().run(['get', 'k', '--data-dir', root])).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/^Hint: the application must be running.*\nError: context deadline exceeded\n$/s),
     });
   });
 
