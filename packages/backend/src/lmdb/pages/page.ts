@@ -68,6 +68,11 @@ export function numberAt(page: Buffer, at: number): number {
   return wordAt(page, at) + wordAt(page, at + 2) * 0x1_0000 + wordAt(page, at + 4) * 0x1_0000_0000;
 }
 
+/** Returns whether a page's header has this page number, in all 64 bits that lmdb reads. */
+export function hasNumber(page: Buffer, number: number): boolean {
+  return numberAt(page, 0) === number && wordAt(page, 6) === 0;
+}
+
 /** Returns the {@link PageKind} in a page's header. */
 export function kindOf(page: Buffer): number {
   return wordAt(page, 18);
@@ -216,9 +221,7 @@ export function compareKey(page: Buffer, node: number, key: Buffer): number {
 /** Throws CorruptionError unless `page` is a valid branch or leaf with that page number. */
 export function assertValidPage(page: Buffer, number: number, isLeaf: boolean): void {
   const isRight =
-    page.length > headerBytes &&
-    numberAt(page, 0) === number &&
-    kindOf(page) === (isLeaf ? PageKind.leaf : PageKind.branch);
+    page.length > headerBytes && hasNumber(page, number) && kindOf(page) === (isLeaf ? PageKind.leaf : PageKind.branch);
   const anyKey = { from: undefined, to: undefined };
   if (isRight && ((isLeaf && isValidLeaf(page)) || findFault(page, isLeaf, anyKey, compareBytes) === undefined)) return;
   throw new CorruptionError('backend', 'a page of the store is corrupt', { page: number });

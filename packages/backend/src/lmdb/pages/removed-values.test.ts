@@ -29,8 +29,8 @@ function openStore(): Promise<Backend> {
   return quietFactory(directory).open('db');
 }
 
-/** Corrupts the page count in the overflow header of row `i`. */
-async function corruptValue(i: number): Promise<void> {
+/** Corrupts one byte in the overflow header of row `i`, by default in its page count. */
+async function corruptValue(i: number, offset = 20): Promise<void> {
   const file = await open(join(directory, 'db'), 'r+');
   const { buffer: bytes } = await file.read(Buffer.alloc((await file.stat()).size), 0, undefined, 0);
   const start = valueAt(i).subarray(0, 200);
@@ -38,7 +38,7 @@ async function corruptValue(i: number): Promise<void> {
   while (at % pageSize !== headerBytes) at = bytes.indexOf(start, at + 1);
   const head = at - headerBytes;
   expect(bytes.readUInt32LE(head + 20)).toBe(2);
-  await file.write(Buffer.of(9), 0, 1, head + 20);
+  await file.write(Buffer.of(9), 0, 1, head + offset);
   await file.close();
 }
 
@@ -66,6 +66,14 @@ test('detects corrupt overflow pages when their row is removed, and changes noth
   expect(again.get(buckets.key, 'later')).toBeUndefined();
   expect(again.get(buckets.key, keyOf(1_001))).toEqual(valueAt(1_001));
   await again.close();
+});
+
+test('detects corruption in the high bits of the page number of a removed value', async () => {
+  await corruptValue(1_000, 6);
+  const store = await openStore();
+  store.remove(buckets.key, keyOf(1_000));
+  await expect(store.commit().durable).rejects.toThrow('the overflow page of a large value is corrupt');
+  await store.close().catch(() => {});
 });
 
 test('detects corrupt overflow pages of a value written after startup', async () => {

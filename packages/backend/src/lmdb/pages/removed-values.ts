@@ -16,6 +16,7 @@ import {
   assertValidPage,
   childAt,
   compareKey,
+  hasNumber,
   headerBytes,
   isLarge,
   keyAt,
@@ -148,7 +149,7 @@ function largeIn(leaf: Buffer, keys: readonly Buffer[]): Pages[] {
 function isHeadOf(head: Buffer, { first, count }: Pages, transaction: bigint): boolean {
   return (
     head.length === headerBytes &&
-    head.readUIntLE(0, 6) === first &&
+    hasNumber(head, first) &&
     head.readBigUInt64LE(8) <= transaction &&
     kindOf(head) === PageKind.overflow &&
     head.readUInt32LE(20) === count

@@ -20,6 +20,7 @@ import {
   compareKey,
   compareNumbers,
   findFault,
+  hasNumber,
   headerBytes,
   isLarge,
   isValidLeaf,
@@ -371,9 +372,7 @@ class Walk {
     const base = page * this.#meta.pageSize;
     if (!this.#use.use(page)) return this.#reject(from, `refers to page ${page}, which is in use elsewhere`);
     if (bytes.length < this.#meta.pageSize) return this.#reject(base, 'the page is truncated');
-    if (numberAt(bytes, 0) !== page || wordAt(bytes, 6) !== 0) {
-      return this.#reject(base, 'the page header has the wrong page number');
-    }
+    if (!hasNumber(bytes, page)) return this.#reject(base, 'the page header has the wrong page number');
     if (numberAt(bytes, 8) > this.#lastTransaction || wordAt(bytes, 14) !== 0)
       return this.#reject(base, 'the page was written by a later transaction');
     const found = kindOf(bytes);
