@@ -100,12 +100,13 @@ function openOutput(output: string): number {
 }
 
 function openStream(name: 'stdout' | 'stderr'): number {
-  // The first access to a standard stream makes its pipe or socket non-blocking.
-  const { fd } = process[name];
+  const fd = name === 'stdout' ? 1 : 2;
   try {
-    // Any process that shares the stream can undo that. On Linux, reopening a pipe gives it independent flags.
-    return fstatSync(fd).isFIFO() ? openSync(`/proc/self/fd/${fd}`, O_WRONLY | O_NONBLOCK) : fd;
+    // On Linux, reopening a pipe gives it flags that are independent of the other processes that share it.
+    if (fstatSync(fd).isFIFO()) return openSync(`/proc/self/fd/${fd}`, O_WRONLY | O_NONBLOCK);
   } catch {
-    return fd;
+    // The system has no /proc, or the pipe belongs to another user.
   }
+  // The first access to a standard stream makes its pipe or socket non-blocking, also for those processes.
+  return process[name].fd;
 }

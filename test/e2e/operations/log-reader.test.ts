@@ -1,7 +1,7 @@
 /** Tests the built kvd when the reader of its standard streams hangs. Only a real process shows whether they block. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, constants, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
+import { closeSync, constants, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
@@ -31,6 +31,8 @@ test.for(outputs)('kvd serves and stops while the reader of its $name hangs', ne
 
   await using client = new Client({ endpoints: [clientUrl] });
   await client.text.put('key', 'value', { timeoutMs: 40_000 });
+  // Other programs that write to a non-blocking pipe would fail with EAGAIN.
+  if (process.platform === 'linux') expect(flagsOf(pipe) & constants.O_NONBLOCK).toBe(0);
   // Starting another program on the same pipe makes the shared descriptor blocking.
   if (process.platform === 'linux') execFileSync('true', { stdio: ['ignore', pipe, 'ignore'] });
   // This writes a line to both logs.
@@ -48,4 +50,8 @@ function fullPipe(path: string): number {
   onTestFinished(() => [filler, writer].forEach(closeSync));
   expect(() => writeSync(filler, Buffer.alloc(2 ** 24)) && writeSync(filler, '\n')).toThrow('EAGAIN');
   return writer;
+}
+
+function flagsOf(fd: number): number {
+  return Number.parseInt(/^flags:\s*(\d+)/m.exec(readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8'))![1]!, 8);
 }
