@@ -145,6 +145,8 @@ export class Consensus {
       leadership: this.leadership,
       tickMs: config.heartbeatMs,
       timeoutMs: requestTimeoutMs(config),
+      // The callers of kvd keep running during its pause, and may have sent newer writes to other members.
+      excludesPauses: config.embedded !== undefined,
       maxRequestBytes: config.maxRequestBytes,
       memory,
       hooks: {

@@ -58,6 +58,8 @@ export interface RaftNodeOptions {
   readonly electionMs: number;
   /** Timeout for proposals and linearizable reads, in milliseconds. */
   readonly timeoutMs: number;
+  /** Whether that timeout excludes pauses of the process. Default: false. */
+  readonly excludesPauses?: boolean;
   readonly maxRequestBytes: number;
   /** Limits the committed entries that wait to be applied. Undefined without a memory limit. */
   readonly memory?: { readonly sizes: Pick<MemorySizes, 'backlogBytes'> } | undefined;
@@ -141,7 +143,8 @@ export class RaftNode {
   constructor(options: RaftNodeOptions) {
     this.#options = options;
     const { memberId, rawNode, storage, wal, peers, hooks, clock, meter, crash, tickMs } = options;
-    const timeout = new RequestTimeout(clock, options.timeoutMs, options.electionMs);
+    const gapMsMax = options.excludesPauses === true ? options.electionMs : Number.POSITIVE_INFINITY;
+    const timeout = new RequestTimeout(clock, options.timeoutMs, gapMsMax);
     this.timeout = timeout;
     this.proposals = new Proposals({ ...options, timeout, node: this });
     this.reads = new ReadIndex({ ...options, timeout, node: this });
