@@ -22,6 +22,14 @@ test.each<[string, number, number, string | undefined]>([
 });
 
 test.each([
+  [true, 'exit'],
+  [false, 'stop writing'],
+])('if exitsWhenFull is %s, warns that the member will %s', (exitsWhenFull, outcome) => {
+  const problem = spaceProblem('/data', { freeBytes: 0, sizeBytes: gibibyte }, sizes, undefined, exitsWhenFull);
+  expect(problem?.message).toBe(`the disk is almost full: free up space, or this member will ${outcome}`);
+});
+
+test.each([
   [3, true],
   [8, false],
 ])('with %i GiB of 200 free, emits a process warning: %s', (freeGibibytes, isNotice) => {

@@ -34,6 +34,8 @@ export interface DiskSpaceOptions {
   /** The data directory, and the WAL directory if it is separate. */
   readonly directories: readonly string[];
   readonly sizes: () => MemberSizes;
+  /** Whether a full disk is fatal, as it is for kvd. Default: false. */
+  readonly exitsWhenFull?: boolean;
 }
 
 export class DiskSpace {
@@ -82,14 +84,14 @@ export class DiskSpace {
   }
 
   async #check(path: string): Promise<{ freeBytes: number; problem: Problem | undefined } | undefined> {
-    const { directories, meter, problems, sizes } = this.#options;
+    const { directories, exitsWhenFull, meter, problems, sizes } = this.#options;
     // Writers report any I/O errors themselves.
     const capacity = await readDiskCapacity(path).catch(() => undefined);
     if (capacity === undefined) return undefined;
     const labels = { path };
     meter.gauge({ name: 'quorate_disk_free_bytes', help: 'Free space of the disk.', labels }).set(capacity.freeBytes);
     meter.gauge({ name: 'quorate_disk_size_bytes', help: 'Size of the disk.', labels }).set(capacity.sizeBytes);
-    const problem = spaceProblem(path, capacity, sizes(), offlineDefragmentAdvice(directories[0]!));
+    const problem = spaceProblem(path, capacity, sizes(), offlineDefragmentAdvice(directories[0]!), exitsWhenFull);
     problems.report(`disk space of ${path}`, problem);
     return { freeBytes: capacity.freeBytes, problem };
   }
@@ -104,6 +106,7 @@ export function spaceProblem(
   capacity: Pick<DiskCapacity, 'freeBytes' | 'sizeBytes'>,
   sizes: MemberSizes,
   defragment = 'kvctl defrag',
+  exitsWhenFull = false,
 ): Problem | undefined {
   const { freeBytes, sizeBytes } = capacity;
   const { segmentBytes, storeBytes, storeInUseBytes } = sizes;
@@ -114,11 +117,8 @@ export function spaceProblem(
   const canShrink = freeBytes > copyBytes && storeBytes - storeInUseBytes > freeBytes;
   const facts = { path, free, freeBytes, sizeBytes, ...(canShrink && { run: defragment }) };
   if (freeBytes < reserveBytes) {
-    return {
-      level: 'error',
-      message: 'the disk is almost full: free up space, or this member will stop writing',
-      facts,
-    };
+    const outcome = exitsWhenFull ? 'exit' : 'stop writing';
+    return { level: 'error', message: `the disk is almost full: free up space, or this member will ${outcome}`, facts };
   }
   if (freeBytes < Math.min(lowShare * sizeBytes, lowBytesMax)) {
     const isNotice = freeBytes < noticeBytesMax;

@@ -29,13 +29,13 @@ export interface HostWatchOptions {
 }
 
 export class HostWatch {
-  readonly #config: Pick<MemberConfig, 'electionMs' | 'walSegmentBytes'>;
+  readonly #config: Pick<MemberConfig, 'electionMs' | 'embedded' | 'walSegmentBytes'>;
   readonly #options: HostWatchOptions;
   #member: Member | undefined;
   #disk: DiskSpace | undefined;
   readonly #stops: (() => void)[] = [];
 
-  constructor(config: Pick<MemberConfig, 'electionMs' | 'walSegmentBytes'>, options: HostWatchOptions) {
+  constructor(config: Pick<MemberConfig, 'electionMs' | 'embedded' | 'walSegmentBytes'>, options: HostWatchOptions) {
     this.#config = config;
     this.#options = options;
   }
@@ -52,7 +52,8 @@ export class HostWatch {
     const { directories, keyPairs, clock, meter, problems } = this.#options;
     this.#stops.push(watchCertificateDates(keyPairs, { clock, meter, problems }));
     this.#stops.push(watchDeletedData(directories, { clock, meter, problems }));
-    const disk = new DiskSpace({ clock, meter, problems, directories, sizes: () => this.#sizes() });
+    const exitsWhenFull = this.#config.embedded === undefined;
+    const disk = new DiskSpace({ clock, meter, problems, directories, exitsWhenFull, sizes: () => this.#sizes() });
     this.#disk = disk;
     this.#stops.push(() => disk.stop());
     await disk.start();
