@@ -1,5 +1,5 @@
 import { MemoryBackendFactory } from '@quorate/backend';
-import { type Disk, MemoryDisk, parseId, SeededRandom } from '@quorate/base';
+import { type Disk, type DiskRetry, isDiskFull, MemoryDisk, parseId, SeededRandom, withDiskRetry } from '@quorate/base';
 import {
   readDiscoveryFile,
   readSeatFile,
@@ -105,6 +105,20 @@ test.each([false, true])('a crash at any step leaves the data whole; wal is a mo
       record === undefined ? [true, undefined, seat] : [false, 50, undefined],
     );
   }
+});
+
+test('waits for space if the disk is too full to set the data aside', async () => {
+  const runtime = emptyRuntime();
+  await addMember(runtime, 'log');
+  const makeDirectory = runtime.disk.makeDirectory.bind(runtime.disk);
+  let failures = 2;
+  runtime.disk.makeDirectory = (path) =>
+    path === firstPath && failures-- > 0 ? Promise.reject({ code: 'ENOSPC' }) : makeDirectory(path);
+  const retry: DiskRetry = {
+    after: (error, attempt) => (isDiskFull(error) ? withDiskRetry(retry, attempt) : Promise.reject(error)),
+  };
+  expect(await retire(runtime, 'keep', cluster, retry)).toBe(firstPath);
+  expect(logsOn(runtime.disk)).toEqual({ [`${firstPath}/wal/1.wal`]: 'log', [`${firstPath}/wal/2.wal`]: 'log' });
 });
 
 test('never overwrites data that is set aside, even within one second', async () => {

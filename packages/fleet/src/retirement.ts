@@ -6,7 +6,7 @@
  * The decision is first recorded in the discovery file, so that the next startup finishes the job
  * after a crash, instead of finding a partial log.
  */
-import { type Disk, type DiskRetry, joinPath, noDiskRetry, randomId, withDiskRetry } from '@quorate/base';
+import { type Disk, type DiskRetry, isDiskFull, joinPath, noDiskRetry, randomId, withDiskRetry } from '@quorate/base';
 import { type DiscoveryRecord, readDiscoveryFile, removeSeatFile, writeDiscoveryFile } from '@quorate/formation';
 import type { PeerSeatResponse } from '@quorate/proto';
 import {
@@ -137,10 +137,12 @@ async function moveData({ disk, backends }: Files, targetOf: (name: string) => s
       if (await backends.exists(name)) await backends.replace(name, targetOf(name));
     }
   } catch (error) {
-    throw new StartError(
+    const failure = new StartError(
       `cannot move this replica's data to ${wal} and ${targetOf(storeName)}: ${String(error)}. Nothing was deleted. ` +
         'Free some space or repair the disk, and start the replica again, which finishes the move',
     );
+    // An open replica recognizes a full disk by its code, and retries the move.
+    throw isDiskFull(error) ? Object.assign(failure, { code: 'ENOSPC' }) : failure;
   }
 }
 
