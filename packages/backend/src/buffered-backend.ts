@@ -228,7 +228,12 @@ export class BufferedBackend implements Backend {
     space: CopySpace = {},
   ): Promise<Defragmentation | undefined> {
     this.#assertOpen();
-    return this.#defragmenter.run(clock, priority, space);
+    const result = await this.#defragmenter.run(clock, priority, space);
+    // Until the replaced file is closed, the disk looks fuller than before, and waiting writes would be rejected.
+    await Promise.allSettled(
+      [...this.#retired].filter(({ isClosing }) => isClosing).map(({ closed }) => closed.promise),
+    );
+    return result;
   }
 
   get hasOpenViews(): boolean {

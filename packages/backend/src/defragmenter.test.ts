@@ -5,11 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type CrashPoints, noCrashPoints, SeededRandom, StorageError, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { afterEach, describe, expect, test } from 'vitest';
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { Backend, BackendFactory } from './backend.ts';
 import { buckets } from './buckets.ts';
 import { DefragmentError } from './defragmenter.ts';
 import { formatBucket, formatKey, requireMinimumVersion } from './format.ts';
+import { LmdbEngine } from './lmdb/lmdb-backend.ts';
 import { lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
 import { MemoryBackendFactory } from './memory/memory-backend.ts';
 import { batchIn, faultIn, stageBatch } from './testing/batches.ts';
@@ -175,6 +176,15 @@ describe.each([
       await expect(backend.commit().done).rejects.toThrow('no space left');
     },
   );
+});
+
+test('has closed the replaced store when a defragmentation resolves', async () => {
+  const backend = await onDisk(await newDirectory()).open('db');
+  const close = vi.spyOn(LmdbEngine.prototype, 'close');
+  onTestFinished(() => close.mockRestore());
+  await backend.defragment(new HurriedClock());
+  expect(close.mock.settledResults).toMatchObject([{ type: 'fulfilled' }]);
+  await backend.close();
 });
 
 test('abandons the copy before it fills the disk, and the store keeps working', async () => {
