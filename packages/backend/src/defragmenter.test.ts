@@ -224,6 +224,21 @@ test('abandons the copy if the writes that remain for its last step fill the dis
   await backend.close();
 });
 
+test("leaves the caller's reserve if a small store grows during the copy", async () => {
+  const crash: CrashPoints = {
+    hit: (name) => {
+      if (name !== 'defragAfterCopy') return;
+      backend.put(buckets.key, 'burst', Buffer.alloc(4 * 1024 ** 2));
+      void backend.commit();
+    },
+  };
+  const freeBytes = async (): Promise<number> => 2 * 1024 ** 2;
+  const backend = await quietFactory(await newDirectory(), { crash, freeBytes }).open('db');
+  const run = backend.defragment(new HurriedClock(), 'background', { reserveBytes: 13 * 1024 ** 2 });
+  await expect(run).rejects.toThrow('not enough disk space');
+  await backend.close();
+});
+
 test('opening a store removes files left by a crash', async () => {
   const directory = await newDirectory();
   const factory = onDisk(directory);

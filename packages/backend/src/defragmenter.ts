@@ -126,12 +126,13 @@ export class Defragmenter implements RunningCopy {
     const marginBytes = priority === 'background' ? Math.min(source.sizeInUseBytes(), burstBytesMax) : 0;
     const copyBytes = source.sizeInUseBytes() - (space.gapBytes ?? 0);
     // A small store is copied quickly, and shrinking its file may be the only way to free space.
-    const callerBytes = Math.min((space.reserveBytes ?? 0) / 2, source.sizeInUseBytes());
+    // The size is read again for each batch, because a burst of writes can make the store large.
+    const callerBytes = (): number => Math.min((space.reserveBytes ?? 0) / 2, source.sizeInUseBytes());
     // The WAL and other files keep growing, so a copy that takes time starts with twice the reserve at which it is abandoned.
     const keptBytes = (reserves: 1 | 2): number =>
       space.reserveBytes === undefined || hasOpenViews()
         ? reserves * copyReserveBytesMin + marginBytes
-        : callerBytes + (reserves - 1) * Math.min(copyBytes, callerBytes);
+        : callerBytes() + (reserves - 1) * Math.min(copyBytes, callerBytes());
     const copy = await copies.create(Math.ceil(copyBytes + keptBytes(2))).catch(throwCopyError);
     let isComplete = false;
     try {
