@@ -132,6 +132,20 @@ test('a member may receive a snapshot for any time, and take as long again and 3
   expect(member.silent(limits.stallMs, ProgressState.probe)).toMatchObject({ downReason: 'stalled' });
 });
 
+test('a member is stalled if the transfer of its snapshot keeps restarting', () => {
+  const member = new Observed();
+  member.up(100);
+  const restart = (forMs: number): Health => {
+    member.silent(100, ProgressState.snapshot);
+    return member.receivesSnapshot(forMs);
+  };
+  member.receivesSnapshot(1_000);
+  restart(1_000);
+  expect(restart(100_000)).toMatchObject(healthy);
+  for (let i = 0; i < 150; i++) restart(1_000);
+  expect(restart(1_000)).toMatchObject({ downReason: 'stalled' });
+});
+
 test('a member is stalled if the transfer of its snapshot hangs', () => {
   const member = new Observed();
   member.up(100);
