@@ -213,19 +213,24 @@ test('a busy key builds no backlog at a load that retries alone can serve', asyn
   expect(Math.max(...durationsMs)).toBeLessThan(200);
 });
 
-test("time in the client's own queue does not make a transaction starve", async () => {
+test('a client that loses every race builds no backlog of transactions', async () => {
   const cluster = new MiniCluster();
   const { clock } = cluster;
-  const client = cluster.client();
-  const loseTwice = (lastAttemptMs: number): Promise<void> => {
-    let runs = 0;
-    return atomically(client, async ({ json }) => {
-      await json.get('n');
-      await (++runs <= 2 ? cluster.put('n', '0') : sleep(clock, lastAttemptMs));
-    });
+  const [near, far] = [clientOf(cluster, 2), clientOf(cluster, 10)];
+  let isDone = false;
+  const win = async (): Promise<void> => {
+    while (!isDone) await increments('n')(near, 0);
   };
-  await clock.settle(Promise.all([loseTwice(800), loseTwice(0)]));
-  expect([clock.nowMs(), grantCountOf(cluster)]).toEqual([800, 0]);
+  const winning = win();
+  const durationsMs: Promise<number>[] = [];
+  for (let i = 0; i < 20; i++, await clock.run(200)) {
+    const startMs = clock.nowMs();
+    durationsMs.push(increments('n')(far, i).then(() => clock.nowMs() - startMs));
+  }
+  const longestMs = Math.max(...(await clock.settle(Promise.all(durationsMs))));
+  isDone = true;
+  await clock.settle(winning);
+  expect(longestMs).toBeLessThan(700);
 });
 
 test.for([

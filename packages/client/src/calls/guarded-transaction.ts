@@ -44,8 +44,6 @@ export class GuardedTransaction {
   #conflicts = 0;
   /** The conflicts since the transaction began to starve, including the one at which it did. */
   #starvingConflicts = 0;
-  /** Time spent behind other transactions of this client, against which a claim does not help. */
-  #queuedMs = 0;
   #attemptStartedMs: number;
   #lastAttemptMs = Number.POSITIVE_INFINITY;
 
@@ -77,14 +75,14 @@ export class GuardedTransaction {
     }
     this.#guard.commits.recordContention(this.#client.clock.nowMs());
     const waitMaxMs = waitLimitMsOf(this.#limits, this.#ageMs);
-    await this.#untimed(Promise.all(writes.map((write) => write.yieldToStarving(waitMaxMs))));
+    await this.untimed(Promise.all(writes.map((write) => write.yieldToStarving(waitMaxMs))));
   }
 
-  /** Excludes the wait for a turn in the client's own queue from the time that the transaction has lost. */
-  async queued<T>(waiting: Promise<T>): Promise<T> {
+  /** Excludes a wait from the duration of the attempt, which determines the TTL of its claims. */
+  async untimed<T>(waiting: Promise<T>): Promise<T> {
     const startMs = this.#client.clock.nowMs();
-    const result = await this.#untimed(waiting);
-    this.#queuedMs += this.#client.clock.nowMs() - startMs;
+    const result = await waiting;
+    this.#attemptStartedMs += this.#client.clock.nowMs() - startMs;
     return result;
   }
 
@@ -97,10 +95,10 @@ export class GuardedTransaction {
     this.#attemptStartedMs = nowMs;
     this.#guard.commits.recordContention(nowMs);
     const lostLimitMs = lostLimitMsOf(this.#limits);
-    if (!isStarving(++this.#conflicts, this.#ageMs - this.#queuedMs, lostLimitMs)) return;
+    if (!isStarving(++this.#conflicts, this.#ageMs, lostLimitMs)) return;
     this.#starvingConflicts += 1;
     const pauseMs = claimAgeShare * lostLimitMs - this.#ageMs;
-    if (pauseMs > 0) await this.#untimed(sleep(this.#client.clock, pauseMs, signal));
+    if (pauseMs > 0) await this.untimed(sleep(this.#client.clock, pauseMs, signal));
     // An aborted call has already released its claims.
     signal.throwIfAborted();
     const unclaimed = modified.filter((key) => !this.#claimed.has(this.#namespace + key));
@@ -121,14 +119,6 @@ export class GuardedTransaction {
 
   get #ageMs(): number {
     return this.#client.clock.nowMs() - this.#startedMs;
-  }
-
-  /** Excludes a wait from the duration of the attempt, which determines the TTL of its claims. */
-  async #untimed<T>(waiting: Promise<T>): Promise<T> {
-    const startMs = this.#client.clock.nowMs();
-    const result = await waiting;
-    this.#attemptStartedMs += this.#client.clock.nowMs() - startMs;
-    return result;
   }
 
   /** Names the prefixes that contain one of `contained`, and then `keys`. A key's name is the one that `update` uses. */

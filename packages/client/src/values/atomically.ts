@@ -141,7 +141,7 @@ async function runUntilCommitted<T>(space: Space, run: TransactionRun<T>): Promi
       failed = attempt;
       known = conflict;
       if (turn !== undefined) continue;
-      turn = await guard.queued(space.kv.turns.take(attempt.keys, { clock: space.clock, signal }));
+      turn = await guard.untimed(space.kv.turns.take(attempt.keys, { clock: space.clock, signal }));
       // A callback that hangs must not delay other transactions after its timeout.
       signal.addEventListener('abort', release);
       if (turn.hasWaited) known = await fetchSnapshot(space, [...conflict.pairs.keys()], reading);
