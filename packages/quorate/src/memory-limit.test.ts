@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
+import { Client } from '@quorate/client';
 import { Status } from '@quorate/proto';
 import { nodeClock } from '@quorate/runtime';
 import { MemberMemory, type MemoryLimit } from '@quorate/server';
@@ -78,6 +79,15 @@ test('without a memory limit, a scan whose limit is one page takes one request',
   await db.bytes.putAll(Array.from({ length: 1_001 }, (_, i) => [`key/${1_000 + i}`, Buffer.alloc(6_000)]));
   const get = vi.spyOn(db.kv, 'get');
   for await (const _ of db.bytes.scan('key/', { limit: 1_000 })) break;
+  expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([1_000]);
+});
+
+test("a member's memory limit does not split the page of a remote client", async () => {
+  const db = await start(nodePlatform, { ...withClientPort, tuning: { memoryBudgetBytes: 256e6 } });
+  await db.bytes.putAll(Array.from({ length: 1_001 }, (_, i) => [`key/${1_000 + i}`, Buffer.alloc(6_000)]));
+  await using client = new Client({ endpoints: [`127.0.0.1:${db.clientPorts[0]}`] });
+  const get = vi.spyOn(client.kv, 'get');
+  await client.bytes.scan('key/', { limit: 1_000 }).next();
   expect(get.mock.settledResults.map(({ value }) => value.kvs.length)).toEqual([1_000]);
 });
 

@@ -124,7 +124,7 @@ export class RangeServer {
     const reader = new RangeReader(read.view, request, reserved?.bytesMax);
     const startedMs = clock.nowMs();
     yield* reader.count();
-    const pageBytes = isBoundedPage(read.call) ? this.#wholePageBytesMax(reader) : Number.POSITIVE_INFINITY;
+    const pageBytes = isBoundedPage(read.call) ? this.#wholePageBytesMax(reader, reserved) : Number.POSITIVE_INFINITY;
     const { wholeBytes, pageBytesMax }: ListPlan =
       reserved === undefined
         ? pagePlan(read.call, pageBytes)
@@ -144,10 +144,14 @@ export class RangeServer {
     expensive.record({ request, client: read.call?.peer, keys: reader.keyCount, bytes, tookMs });
   }
 
-  /** Under a memory limit, only a page that has its whole scan may be large. A short limit is the scan's own. */
-  #wholePageBytesMax({ request, keyCount }: RangeReader): number {
+  /**
+   * If the caller shares the member's memory limit, only a page that has its whole scan may be large.
+   * A short limit is the scan's own.
+   */
+  #wholePageBytesMax({ request, keyCount }: RangeReader, reserved: ReservedReply<RangeResponse> | undefined): number {
+    const sharesLimit = this.#options.memory !== undefined && reserved?.memory.account.isEmbedded === true;
     const hasOtherPages = request.revision > 0 || (request.limit >= defaultPageKeys && keyCount > request.limit);
-    return hasOtherPages && this.#options.memory !== undefined ? splitPageBytes : pageTargetBytes;
+    return sharesLimit && hasOtherPages ? splitPageBytes : pageTargetBytes;
   }
 
   /** Measures the response in the index, and reserves its memory. */
