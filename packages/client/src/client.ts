@@ -33,6 +33,9 @@ export class Client extends Services implements Caller {
       turns,
       sharedLeases,
       acceptsLargeResponses,
+      get dialCount() {
+        return calls.dialCount;
+      },
       // Applications may override these methods, for example to trace calls.
       unary: (method, request, call) => this.unary(method, request, call),
       serverStream: (method, request, call) => this.serverStream(method, request, call),

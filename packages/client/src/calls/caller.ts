@@ -45,6 +45,8 @@ export interface Caller {
    * Revisions from before that time may stand for other values. Default: 0, for never.
    */
   readonly storeReplacedAtMs?: number;
+  /** @internal Number of dials so far. Reaching a restored cluster takes a new connection. Default: 0. */
+  readonly dialCount?: number;
   /**
    * Sends one request and returns the response, or the first response of a streaming method.
    * Rejects with KvError, RpcError or the signal's reason. See {@link CallOptions.retry} for

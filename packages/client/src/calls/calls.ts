@@ -114,6 +114,10 @@ export class Calls implements Caller {
     return this.#replica?.status.storeReplacedAtMs ?? 0;
   }
 
+  get dialCount(): number {
+    return this.#pool.dialCount;
+  }
+
   async login(limits?: Limits): Promise<void> {
     if (this.#identity.credentials !== undefined) return;
     await this.#identity.find({ timeoutMs: this.#timeoutMs, ...parseCallOptions(limits) });

@@ -79,6 +79,11 @@ export abstract class EndpointPool {
     return this.#closedError !== undefined;
   }
 
+  /** Number of dials so far to the configured endpoints. */
+  get dialCount(): number {
+    return dialsOf(this.dialers);
+  }
+
   /** Returns the error for a call after {@link close}. */
   closedError(): unknown {
     return this.#closedError!();

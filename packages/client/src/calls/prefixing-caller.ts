@@ -42,6 +42,10 @@ export class PrefixingCaller implements Caller {
     return this.#caller.storeReplacedAtMs ?? 0;
   }
 
+  get dialCount(): number {
+    return this.#caller.dialCount ?? 0;
+  }
+
   get endpoints(): readonly string[] {
     return this.#caller.endpoints;
   }

@@ -51,8 +51,8 @@ const { range, put, deleteRange, txn, compact } = kvService.methods;
 export class Kv {
   /** @internal Queues for transactions that have conflicted. */
   readonly turns: ConflictQueues;
-  /** @internal See `Caller.storeReplacedAtMs`. An application's wrapper or mock may lack it. */
-  readonly storeReplacement?: { readonly atMs: number };
+  /** @internal See `Caller.storeReplacedAtMs` and `Caller.dialCount`. An application's wrapper or mock may lack it. */
+  readonly storeReplacement?: { readonly atMs: number; readonly dialCount: number };
   readonly #caller: Caller;
 
   /** @internal */
@@ -62,6 +62,9 @@ export class Kv {
     this.storeReplacement = {
       get atMs() {
         return caller.storeReplacedAtMs ?? 0;
+      },
+      get dialCount() {
+        return caller.dialCount ?? 0;
       },
     };
   }

@@ -207,6 +207,22 @@ test.for([
   await expect(scan.next()).rejects.toThrow(/after: 'k\/10000'$/);
 });
 
+test('a scan does not continue over a new connection, which may lead to a restored cluster', async () => {
+  const { cluster, compact } = setUp(numbered(2));
+  const { clock, network } = cluster;
+  const scan = cluster
+    .client({ endpoints: ['a:1'] })
+    .namespace('k/')
+    .text.scan('', { pageKeys: 1 });
+  await scan.next();
+  network.behavior.set('a:1', 'refused');
+  compact();
+  const next = scan.next();
+  await clock.run(100);
+  network.behavior.set('a:1', 'serves');
+  expect(await clock.outcome(next)).toMatchObject({ reason: { code: 'compacted' } });
+});
+
 test.for([
   [2, { value: ['k/10001', '1'] }],
   [3, { code: 'compacted' }],

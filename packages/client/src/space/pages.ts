@@ -36,6 +36,7 @@ type Page = ResponseWithHeader<RangeResponse>;
 interface Checkpoint {
   readonly header: ResponseHeader;
   readonly unreadKeys: number;
+  readonly dialCount: number | undefined;
 }
 
 export const defaultPageKeys = 1_000;
@@ -103,7 +104,8 @@ export class PageCursor {
   }
 
   /** Moves to the current revision and returns true if the unread range is the same there. */
-  async #advanceIfUnchanged({ header, unreadKeys }: Checkpoint): Promise<boolean> {
+  async #advanceIfUnchanged(checkpoint: Checkpoint): Promise<boolean> {
+    const { unreadKeys } = checkpoint;
     const pageKeys = this.#pageKeys;
     if (unreadKeys - this.#remainingKeys > extraPagesMax * (pageKeys || defaultPageKeys)) return false;
     const keys = new PageCursor(
@@ -116,7 +118,7 @@ export class PageCursor {
       const page = await keys.next();
       // Older keys are a subset of the expected ones, so an equal count means that none was deleted.
       const isSame = page.count === expectedKeys && page.kvs.every((kv) => kv.modRevision <= this.#revision);
-      if (!isSame || this.#mayBeRestored(header, page.header)) return false;
+      if (!isSame || this.#mayBeRestored(checkpoint, page.header)) return false;
       expectedKeys -= page.kvs.length;
       revision ||= page.header.revision;
     }
@@ -125,8 +127,9 @@ export class PageCursor {
   }
 
   /** A restored store has old mod revisions for other values. It can keep the cluster ID, and reach the same term. */
-  #mayBeRestored(before: ResponseHeader, now: ResponseHeader): boolean {
-    const isReplaced = this.#space.kv.storeReplacement?.atMs !== this.#storeReplacedAtMs;
+  #mayBeRestored({ header: before, dialCount }: Checkpoint, now: ResponseHeader): boolean {
+    const { storeReplacement } = this.#space.kv;
+    const isReplaced = storeReplacement?.atMs !== this.#storeReplacedAtMs || storeReplacement?.dialCount !== dialCount;
     const hasJumped = now.revision - before.revision >= revisionJumpMin;
     return isReplaced || hasJumped || areFromDifferentClusters(before, now) || before.raftTerm !== now.raftTerm;
   }
@@ -154,7 +157,8 @@ export class PageCursor {
     const isLast = !page.more || last === undefined || this.#remainingKeys <= 0;
     this.#unread = isLast ? undefined : spanAfter(span, last.key, reverse);
     if (!isLast && this.#revision <= 0) this.#revision = page.header.revision;
-    this.#checkpoint = { header: page.header, unreadKeys: page.count - page.kvs.length };
+    const dialCount = this.#space.kv.storeReplacement?.dialCount;
+    this.#checkpoint = { header: page.header, unreadKeys: page.count - page.kvs.length, dialCount };
     return page;
   }
 
