@@ -6,6 +6,7 @@ import {
   ftruncate,
   lstat,
   mkdir,
+  mkdirSync,
   open,
   readdir,
   rename,
@@ -17,6 +18,7 @@ import {
   writevSync,
 } from 'node:fs';
 import { type CapacityCalls, readAsync, syncPath } from '@quorate/base/node';
+import { hasCode } from './file-errors.ts';
 
 /**
  * All calls but `writeNow` run on another thread, in no particular order, and reject with the error
@@ -67,7 +69,12 @@ export const nodeFileCalls: FileCalls = {
   lstat: (path) => call((done) => lstat(path, done)),
   statfs: (path) => call((done) => statfs(path, done)),
   readdir: (path) => call((done) => readdir(path, done)),
-  mkdir: (path, mode) => call((done) => mkdir(path, { recursive: true, mode }, done)),
+  mkdir: (path, mode) =>
+    call<string | undefined>((done) => mkdir(path, { recursive: true, mode }, done)).catch((error: unknown) => {
+      if (!hasCode(error, 'ENOENT')) throw error;
+      // Node.js 20 reports a full disk as ENOENT, unless the call is synchronous.
+      return mkdirSync(path, { recursive: true, mode });
+    }),
   rename: (from, to) => call((done) => rename(from, to, done)),
   unlink: (path) => call((done) => unlink(path, done)),
 };
