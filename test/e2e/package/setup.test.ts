@@ -29,7 +29,14 @@ beforeAll(async () => {
   for (const name of all) write(folder, `${name}/package.json`, { name, version: '1.0.0' });
   await run(folder, 'npm', 'pack', ...all.map((name) => `./${name}`));
   const on = (name: string) => ({ [name]: `file:${join(folder, `${name}-1.0.0.tgz`)}` });
-  const manifest = { name: 'product', version: '1.0.0', scripts, workspaces, devDependencies: on('compiler') };
+  const withoutVitest = { ...scripts, test: scripts.test.replace(/ && vitest .*/, '') };
+  const manifest = {
+    name: 'product',
+    version: '1.0.0',
+    scripts: withoutVitest,
+    workspaces,
+    devDependencies: on('compiler'),
+  };
   write(source, 'package.json', manifest);
   write(source, 'packages/base/package.json', { name: '@quorate/base', dependencies: on('library') });
   write(source, 'test/package.json', { name: '@quorate/test', devDependencies: on('tool') });
@@ -50,7 +57,7 @@ test('npm start installs only the product, npm test the rest, and no later comma
   expect(installedIn(checkout)).toEqual(product);
   expect(await run(checkout, 'npm', 'pack')).not.toContain('installing');
 
-  await run(checkout, 'npm', 'run', 'pretest');
+  await run(checkout, 'npm', 'test', '--ignore-scripts');
   expect(installedIn(checkout)).toEqual(all);
   expect(await run(checkout, 'npm', 'start')).not.toContain('installing');
   expect(await run(checkout, 'npm', 'run', 'setup')).not.toContain('installing');
