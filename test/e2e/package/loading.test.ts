@@ -1,10 +1,11 @@
 /** Tests what the built package loads, and when. See docs/internals/loading.md. */
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { build } from 'rolldown';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
@@ -245,6 +246,19 @@ test('chunks read a CommonJS library from its default export, the only one in a 
     .filter((file) => file.endsWith('.js'))
     .flatMap((file) => readFileSync(join(root, 'dist', file), 'utf8').match(/\bimport\("[^"]+\.cjs"\).*/g) ?? []);
   expect([imports.length > 0, imports.filter((line) => !line.includes('.default ??'))]).toEqual([true, []]);
+});
+
+test('a CommonJS bundle finds lmdb on NODE_PATH', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const [input, file] = [join(directory, 'app.mjs'), join(directory, 'bundle.cjs')];
+  const program = `import { open } from ${JSON.stringify(join(root, 'dist', 'quorate.js'))};
+    open({ dataDir: 'data' }).then((db) => db.close()).then(() => console.log('closed'));`;
+  writeFileSync(input, program);
+  const output = { file, format: 'cjs', codeSplitting: false } as const;
+  await build({ input, platform: 'node', external: ['lmdb'], output, logLevel: 'silent' });
+  const env = { ...process.env, NODE_PATH: join(root, 'node_modules') };
+  expect((await promisify(execFile)(process.execPath, [file], { cwd: directory, env })).stdout).toBe('closed\n');
 });
 
 async function clusterOptions(): Promise<object> {

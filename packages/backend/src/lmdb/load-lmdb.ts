@@ -2,6 +2,7 @@
  * Loads lmdb on first use. Most packages need only the Backend interface, and the in-memory store
  * works on platforms where the native library does not.
  */
+import { createRequire } from 'node:module';
 import { StorageError } from '@quorate/base';
 import { messageOf } from './lmdb-error.ts';
 
@@ -22,7 +23,12 @@ export async function loadLmdb(): Promise<Lmdb> {
   try {
     return await import('lmdb');
   } catch (error) {
-    throw loadError(error);
+    try {
+      // A CommonJS bundle keeps that `import()`, which ignores NODE_PATH and fails in Jest. Bundlers would follow a direct call.
+      return Reflect.apply(createRequire, undefined, [__filename])('lmdb');
+    } catch {
+      throw loadError(error);
+    }
   }
 }
 
