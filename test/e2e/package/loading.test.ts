@@ -261,6 +261,20 @@ test('a CommonJS bundle finds lmdb on NODE_PATH', async () => {
   expect((await promisify(execFile)(process.execPath, [file], { cwd: directory, env })).stdout).toBe('closed\n');
 });
 
+test('the dashboard recovers from a failed load', async () => {
+  const program = `const { open } = require('./dist/quorate.cjs');
+    open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'], dashboard: true }).then(async (db) => {
+      const status = async () => (await fetch('http://127.0.0.1:' + db.clientPorts[0] + '/dashboard')).status;
+      const { readFileSync } = fs;
+      fs.readFileSync = () => { throw new Error('stubbed'); };
+      const first = await status();
+      fs.readFileSync = readFileSync;
+      console.log([first, await status()].join());
+      await db.close();
+    });`;
+  expect(await outputOf('-e', program)).toBe('404,200\n');
+});
+
 async function clusterOptions(): Promise<object> {
   const [port] = await freePorts(1);
   return { inMemory: true, cluster: { members: { default: `http://127.0.0.1:${port}` } } };

@@ -64,6 +64,8 @@ export function serveDashboard(logger: Logger): HttpListener {
   const load = (): Promise<PageFiles> => {
     loading ??= loadFiles().catch((error: unknown) => {
       logger.warn('cannot load the dashboard', { reason: String(error) });
+      // The next request tries again.
+      loading = undefined;
       return new Map<string, PageFile>();
     });
     return loading;
