@@ -275,6 +275,21 @@ test('the dashboard recovers from a failed load', async () => {
   expect(await outputOf('-e', program)).toBe('404,200\n');
 });
 
+test('a gateway that has served a request accepts a WebSocket without reading files', async () => {
+  const program = `const { open } = require('./dist/quorate.cjs');
+    const WebSocket = require('ws');
+    open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'], enableGrpcGateway: true }).then(async (db) => {
+      const address = '127.0.0.1:' + db.clientPorts[0];
+      await fetch('http://' + address + '/v3/kv/range', { method: 'POST', body: '{"key":"a2V5"}' });
+      fs.readFileSync = () => { throw new Error('stubbed'); };
+      const socket = new WebSocket('ws://' + address + '/v3/watch');
+      console.log(await events.once(socket, 'open').then(() => 'open', () => 'failed'));
+      socket.terminate();
+      await db.close();
+    });`;
+  expect(await outputOf('-e', program)).toBe('open\n');
+});
+
 async function clusterOptions(): Promise<object> {
   const [port] = await freePorts(1);
   return { inMemory: true, cluster: { members: { default: `http://127.0.0.1:${port}` } } };

@@ -43,6 +43,7 @@ export class Gateway {
 
   /** Handles a request for a path under `/v3/`. */
   serve(request: HttpRequest, response: HttpResponse): void {
+    this.#webSockets.prepare();
     this.#serve(request, response, bodyText);
   }
 

@@ -13,10 +13,16 @@ export class WebSockets {
   readonly #serve: HttpListener;
   readonly #context: CallContext;
   #server: WebSocketServer | undefined;
+  #prepared: Promise<unknown> | undefined;
 
   constructor(serve: HttpListener, context: CallContext) {
     this.#serve = serve;
     this.#context = context;
+  }
+
+  /** Loads the library ahead of the first WebSocket, when its file may no longer be readable. */
+  prepare(): void {
+    this.#prepared ??= this.#loadServer().catch(() => {});
   }
 
   accept(request: IncomingMessage, socket: Duplex, head: Buffer): void {
