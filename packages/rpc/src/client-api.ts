@@ -56,6 +56,8 @@ export interface ConnectOptions {
   readonly keepalive: { readonly intervalMs: number; readonly timeoutMs: number };
   /** Time allowed for connecting and receiving the server preface. It starts after the DNS lookup. */
   readonly connectTimeoutMs: number;
+  /** Called after that time if the socket has connected. If it returns true, the connection keeps waiting for the preface. */
+  readonly onOverdue?: () => boolean;
   /**
    * If set, a connection without calls sends no pings, which servers forbid, and does not keep the
    * process alive. The clock's timers must be unreferenced too.

@@ -33,10 +33,10 @@ export class Dialer {
   lastDial: DialOutcome | 'pending' | undefined;
   /** Number of dials so far. */
   dials = 0;
+  /** Number of those that were not for a trial connection. */
+  rounds = 0;
   /** Number of consecutive failed dials. */
   misses = 0;
-  /** Number of those that timed out. */
-  timeouts = 0;
   /** Number of consecutive failures of dials and calls. */
   failures = 0;
   /** Monotonic time at which the backoff ends. It is in the past for a healthy endpoint. */
@@ -60,7 +60,6 @@ export class Dialer {
 
   resetBackoff(): void {
     this.misses = 0;
-    this.timeouts = 0;
     this.failures = 0;
     this.downUntilMs = 0;
   }

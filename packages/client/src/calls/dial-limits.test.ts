@@ -55,27 +55,33 @@ test('the number of dials per endpoint is bounded, whatever the calls do', async
         const established = dials.filter(({ wasEstablished }) => wasEstablished).length;
         // The pause can cost a replacement and a trial. After that, every other connection lasts for its grace period.
         expect(established).toBeLessThanOrEqual(2 + (2 * durationMs) / 5_000);
-        // A dial is raced twice, and then after every second timeout of 2 s. The transport repeats it after 20 s.
-        const periodicDials = durationMs / 4_000 + durationMs / 20_000;
-        expect(dials.length).toBeLessThanOrEqual(1 + 3 * (established + 1) + periodicDials);
+        // A dial is raced after each timeout of 2 s. The transport repeats it after 20 s.
+        const periodicDials = durationMs / 2_000 + durationMs / 20_000;
+        expect(dials.length).toBeLessThanOrEqual(2 + established + periodicDials);
       }
     }
   });
   await fc.assert(property, { numRuns: 20 });
 });
 
-test('a member with a backlog of handshakes recovers from a pause', async () => {
-  const cluster = new FaultyCluster(['a:1']);
-  const { clock, connections } = cluster;
-  const clients = Array.from({ length: 15 }, () => cluster.addClient());
-  await clock.settle(Promise.all(clients.map((client) => client.kv.get('k'))));
-  cluster.handshakeWorkMs = 1_000;
-  cluster.pause(6_000);
-  const failuresMs = clients.map((client) => keepCalling(cluster, 4_000, () => calls.get(client, 2_000)));
-  await clock.run(120_000);
-  expect(failuresMs.flat().filter((timeMs) => timeMs > 80_000)).toEqual([]);
-  expect(connections.length).toBeLessThanOrEqual(5 * clients.length);
-});
+test.each([
+  { length: 15, recoveryMs: 40_000, dialsMax: 80 },
+  { length: 30, recoveryMs: 60_000, dialsMax: 250 },
+])(
+  'a member with a backlog of handshakes from $length clients recovers from a pause',
+  async ({ length, recoveryMs, dialsMax }) => {
+    const cluster = new FaultyCluster(['a:1']);
+    const { clock, connections } = cluster;
+    const clients = Array.from({ length }, () => cluster.addClient());
+    await clock.settle(Promise.all(clients.map((client) => client.kv.get('k'))));
+    cluster.handshakeWorkMs = 1_000;
+    cluster.pause(6_000);
+    const failuresMs = clients.map((client) => keepCalling(cluster, 4_000, () => calls.get(client, 2_000)));
+    await clock.run(120_000);
+    expect(failuresMs.flat().filter((timeMs) => timeMs > recoveryMs)).toEqual([]);
+    expect(connections.length).toBeLessThanOrEqual(dialsMax);
+  },
+);
 
 test('a call outlasts a long outage in which no dial completes', async () => {
   const { clock, client, faults } = new FaultyCluster(['a:1']);
@@ -84,18 +90,34 @@ test('a call outlasts a long outage in which no dial completes', async () => {
   expect((await clock.outcome(calls.get(client, 600_000))).status).toBe('fulfilled');
 });
 
-test.for([6, 14, 25, 45])('a client recovers within seconds after its packets were lost for %i s', async (outageS) => {
-  const { clock, client, faults, connections } = await new FaultyCluster(['a:1']).connect();
-  await clock.run(6_000);
+const outages = ['a:1', 'x:1'].flatMap((endpoint) => [6, 16, 25, 45, 70, 90].map((s) => [endpoint, s] as const));
+test.for(outages)(
+  'a client of %s recovers within 5 s after its packets were lost for %i s',
+  async ([endpoint, outageS]) => {
+    const cluster = new FaultyCluster([endpoint]);
+    cluster.balancers.set('x:1', () => 'a:1');
+    const { clock, client, faults, connections } = await cluster.connect();
+    await clock.run(6_000);
+    faults.set('a:1', 'vanished');
+    connections[0]!.stall();
+    clock.after(outageS * 1_000, () => faults.clear());
+    const restoredMs = clock.nowMs() + outageS * 1_000;
+    while ((await clock.outcome(calls.get(client, 1_000))).status === 'rejected') await clock.run(100);
+    expect(clock.nowMs() - restoredMs).toBeLessThan(5_000);
+  },
+);
+
+test('a slow handshake completes after an earlier dial has reached a frozen member', async () => {
+  const cluster = Object.assign(new FaultyCluster(['x:1']), { handshakeMs: 5_000 });
+  const { clock, client, faults, balancers, connections } = cluster;
   faults.set('a:1', 'vanished');
-  connections[0]!.stall();
-  clock.after(outageS * 1_000, () => faults.clear());
-  const restoredMs = clock.nowMs() + outageS * 1_000;
-  while ((await clock.outcome(calls.get(client, 1_000))).status === 'rejected') await clock.run(100);
-  expect(clock.nowMs() - restoredMs).toBeLessThan(9_000);
+  balancers.set('x:1', () => (connections.length === 0 ? 'a:1' : 'b:1'));
+  await clock.settle(calls.get(client, 32_000));
+  await clock.run(3_000);
+  expect(connections.filter(({ isFinished }) => !isFinished)).toHaveLength(1);
 });
 
-test('refused dials do not use up the races against a dial that reaches a frozen member', async () => {
+test('a trial races a dial that reaches a frozen member after refused dials', async () => {
   const { clock, client, faults, balancers, connections } = new FaultyCluster(['x:1']);
   faults.set('a:1', 'vanished');
   balancers.set('x:1', () => {

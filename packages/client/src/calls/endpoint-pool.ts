@@ -119,10 +119,10 @@ export abstract class EndpointPool {
    */
   async acquire(only: Dialer | undefined, waitLimits: WaitLimits): Promise<Connection> {
     const dialers = only === undefined ? this.dialers : [only];
-    const dialsMax = dialsOf(dialers) + roundsMax * dialers.length;
+    const lastRound = roundsOf(dialers) + roundsMax * dialers.length;
     for (;;) {
       this.#throwIfOver(waitLimits, dialers);
-      if (waitLimits.isUnbounded !== true && dialsOf(dialers) > dialsMax) throw this.#unreachable(dialers);
+      if (waitLimits.isUnbounded !== true && roundsOf(dialers) > lastRound) throw this.#unreachable(dialers);
       const connected = this.ready(only);
       if (connected !== undefined) return connected;
       const refused = await this.#change(dialers, waitLimits);
@@ -180,6 +180,7 @@ export abstract class EndpointPool {
   /** Connects in the background. */
   protected dial(dialer: Dialer): void {
     if (dialer.lastDial === 'pending') return;
+    dialer.rounds++;
     const connected = this.connect(dialer);
     const connection = dialer.connection!;
     dialer.lastDial = 'pending';
@@ -204,7 +205,6 @@ export abstract class EndpointPool {
     if (connection.state === 'retired' || this.isClosed) return;
     dialer.lastDial = outcome;
     dialer.misses = outcome === 'connected' ? 0 : dialer.misses + 1;
-    if (outcome !== 'refused') dialer.timeouts = outcome === 'connected' ? 0 : dialer.timeouts + 1;
     // A call that finds no other endpoint will report the reason.
     if (outcome === 'refused') this.#backOff(dialer);
     if (outcome === 'timedOut') this.failed(connection, error);
@@ -286,6 +286,6 @@ function unreachable({ endpoint }: Dialer, details: string): RpcError {
   return new RpcError({ status: Status.UNAVAILABLE, details, endpoint: endpoint.text, sent: false });
 }
 
-function dialsOf(dialers: readonly Dialer[]): number {
-  return dialers.reduce((sum, { dials }) => sum + dials, 0);
+function roundsOf(dialers: readonly Dialer[]): number {
+  return dialers.reduce((sum, { rounds }) => sum + rounds, 0);
 }

@@ -123,7 +123,7 @@ export class FailoverPool extends EndpointPool {
     const connection = dialer.connection ?? this.#open(dialer);
     dialer.connection = connection;
     // The dial that timed out continues, but it may have reached a frozen member.
-    if (dialer.lastDial === 'timedOut' && isRaceDue(dialer.timeouts) && connection.probes !== undefined) {
+    if (dialer.lastDial === 'timedOut' && connection.probes !== undefined) {
       void this.#dialTrial(dialer).then((trial) => trial && this.#decide(trial, !dialer.isConnected));
     }
     return connection.connect(this.#options.dialTimeoutMs, undefined);
@@ -312,14 +312,6 @@ export class FailoverPool extends EndpointPool {
   #dialIfDue(dialer: Dialer): void {
     if (dialer.downUntilMs <= this.clock.nowMs() && !this.isClosed) this.dial(dialer);
   }
-}
-
-/**
- * Returns whether a trial races the pending dial after this many timeouts in a row. Races thin out,
- * because a slow member also performs abandoned handshakes. They never stop, because grpc-js never gives up a dial.
- */
-function isRaceDue(timeouts: number): boolean {
-  return timeouts === 1 || timeouts % (timeouts <= 16 ? 2 : 8) === 0;
 }
 
 function isFault(health: Health): health is Fault {

@@ -80,7 +80,13 @@ export class FaultyCluster {
       transport: (endpoint, isTrial = false) => {
         const connect = (events: ConnectionEvents) =>
           new FaultyConnection(this, { client, endpoint: endpoint.text, isTrial }, events);
-        return new Http2Channel(endpoint, { clock, keepalive, connect, explain: (reason) => reason });
+        return new Http2Channel(endpoint, {
+          clock,
+          keepalive,
+          connect,
+          keepsOverdue: true,
+          explain: (reason) => reason,
+        });
       },
     });
     return client;
@@ -136,7 +142,11 @@ export class FaultyConnection implements ChannelConnection {
     this.#endpoint = this.#pickMember();
     this.events = events;
     cluster.connections.push(this);
-    this.#connectTimer = cluster.clock.after(connectTimeoutMs, () => this.close());
+    // A balancer accepts the socket even if its member has vanished.
+    const isAccepted = cluster.faults.get(endpoint) !== 'vanished';
+    this.#connectTimer = cluster.clock.after(connectTimeoutMs, () => {
+      if (!isAccepted || !events.onOverdue()) this.close();
+    });
     const establish = (): void => {
       if (this.isFinished) return;
       this.#connectTimer.cancel();

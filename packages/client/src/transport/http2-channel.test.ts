@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { createServer, type ServerHttp2Session } from 'node:http2';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, createServer as createNetServer, type Socket } from 'node:net';
 import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Status } from '@quorate/proto';
@@ -78,3 +78,50 @@ test.for([0, 1, 2, 3, 4])('reports an unsent call if a new connection is lost af
   // The connection itself fails the calls that it has received.
   expect(errors).toEqual(wasSent ? [] : [expect.objectContaining({ status: Status.UNAVAILABLE, sent: false })]);
 });
+
+test.for(['overdue', 'latest', 'neither'] as const)(
+  'keeps one overdue handshake until %s completes',
+  async (winner) => {
+    const clock = new ManualClock();
+    const server = createNetServer((socket) => socket.resume()).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const { port } = server.address() as AddressInfo;
+    const keepalive = { intervalMs: 100_000, timeoutMs: 100_000 };
+    const options = {
+      host: '127.0.0.1',
+      port,
+      clock,
+      logger: silentLogger,
+      receiveBytesMax: 1024,
+      connectTimeoutMs: 1_000,
+    };
+    const channel = new Http2Channel(parseEndpoint(`127.0.0.1:${port}`), {
+      clock,
+      keepalive,
+      connect: (events) => connectH2({ ...options, ...events }, h2Limits),
+      keepsOverdue: true,
+      explain: String,
+    });
+    const sockets: Socket[] = [];
+    let attempt: Promise<void> | undefined;
+    for (let i = 0; i < 3; i++) {
+      clock.advance(1_000);
+      await attempt;
+      attempt = channel.connect(10_000, undefined);
+      const [socket] = await once(server, 'connection');
+      await once(socket, 'data');
+      sockets.push(socket);
+    }
+
+    const emptySettingsFrame = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
+    if (winner === 'neither') channel.close();
+    else sockets[winner === 'overdue' ? 0 : 2]!.write(emptySettingsFrame);
+    await attempt;
+
+    expect(channel.isConnected).toBe(winner !== 'neither');
+    const open = [winner === 'overdue', false, winner === 'latest'];
+    await vi.waitFor(() => expect(sockets.map(({ destroyed }) => !destroyed)).toEqual(open));
+    channel.close();
+    server.close();
+  },
+);

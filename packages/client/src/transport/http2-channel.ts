@@ -13,7 +13,9 @@ import { boundedPageHeader, pageBytesMax } from './page-size.ts';
 import { ReadAhead } from './read-ahead.ts';
 
 /** The connection options that the channel supplies. */
-export type ConnectionEvents = Required<Pick<ConnectOptions, 'keepalive' | 'onReady' | 'onClosed' | 'onTooManyPings'>>;
+export type ConnectionEvents = Required<
+  Pick<ConnectOptions, 'keepalive' | 'onReady' | 'onOverdue' | 'onClosed' | 'onTooManyPings'>
+>;
 
 /** The part of a connection that the channel uses. */
 export type ChannelConnection = Pick<
@@ -26,6 +28,8 @@ export interface Http2ChannelOptions {
   readonly keepalive: ConnectOptions['keepalive'];
   /** Opens a connection, over a socket or over the simulator's network. `wasReady` is true if the channel's previous attempt succeeded. */
   readonly connect: (events: ConnectionEvents, wasReady: boolean) => ChannelConnection;
+  /** Keeps one handshake open after its attempt has timed out, and uses it if it completes before a later one. */
+  readonly keepsOverdue?: boolean;
   /** Builds the error message for a failed connection attempt. */
   readonly explain: (reason: string, error: Error | undefined) => string;
 }
@@ -38,6 +42,8 @@ export class Http2Channel implements Channel {
   readonly #endpoint: Endpoint;
   readonly #parts: Http2ChannelOptions;
   #connection: ChannelConnection | undefined;
+  /** An earlier attempt that keeps its place in the member's queue of handshakes. Undefined while the channel is ready. */
+  #overdue: ChannelConnection | undefined;
   #isReady = false;
   #isClosed = false;
   /** Reason why there is no connection. */
@@ -123,6 +129,7 @@ export class Http2Channel implements Channel {
     this.#isReady = false;
     this.#connectError = 'Channel closed before call started';
     this.#connection?.finish();
+    this.#overdue?.close();
     this.#wake();
   }
 
@@ -141,8 +148,18 @@ export class Http2Channel implements Channel {
         this.#pingIntervalMs *= 2;
       },
       onReady: () => {
+        const other = connection === this.#overdue ? this.#connection : this.#overdue;
+        this.#connection = connection;
+        this.#overdue = undefined;
+        other?.close();
         this.#isReady = !this.#isClosed;
         this.#wake();
+      },
+      onOverdue: () => {
+        if (this.#parts.keepsOverdue !== true || this.#overdue !== undefined) return false;
+        this.#lost(connection, 'connection timed out', undefined);
+        this.#overdue = connection;
+        return true;
       },
       onClosed: (reason, error) => this.#lost(connection, reason, error),
     };
@@ -154,6 +171,7 @@ export class Http2Channel implements Channel {
    * Handles a connection that accepts no more calls. The connection itself ends those in flight.
    */
   #lost(connection: ChannelConnection, reason: string, error: Error | undefined): void {
+    if (this.#overdue === connection) this.#overdue = undefined;
     if (this.#connection !== connection) return;
     this.#connection = undefined;
     this.#wasReady = this.#isReady;

@@ -16,7 +16,7 @@ import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
 import { isSecure, type TlsOptions, type TransportSettings } from './transport-options.ts';
 
-/** A connection attempt is abandoned after this long. Calls time out earlier. */
+/** A connection attempt fails after this long. Calls time out earlier. */
 const connectTimeoutMs = 20_000;
 
 /** Creates a channel. Throws if the certificates are invalid. */
@@ -52,6 +52,7 @@ export function http2Channel(
         limits,
       );
     },
+    keepsOverdue: endpoint.port !== 0,
     explain: (reason, error) => explain(endpoint, tls !== undefined, reason, error),
   });
 }

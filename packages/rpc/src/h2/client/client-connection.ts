@@ -259,7 +259,9 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   private limitHandshake(): Timer {
-    return this.options.clock.after(this.options.connectTimeoutMs, () => this.fail('connection timed out'));
+    return this.options.clock.after(this.options.connectTimeoutMs, () => {
+      if (this.socket.connecting || this.options.onOverdue?.() !== true) this.fail('connection timed out');
+    });
   }
 
   private start(call: ClientCall, options: RpcCallOptions, goesFirst = false): RpcCall {
