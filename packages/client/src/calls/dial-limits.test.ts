@@ -180,3 +180,22 @@ test('timeouts of the Lock RPC close no connection that responds to probes', asy
   for (let i = 0; i < 4; i++) await rejection(cluster.clock, calls.lock(cluster.client, 4_500));
   expect(cluster.connections.map(({ isFinished }) => isFinished)).toEqual([false, false, false]);
 });
+
+test('a timeout of the Lock RPC leaves a member behind a balancer whose fault the probes miss', async () => {
+  const cluster = Object.assign(new FaultyCluster(['x:1']), { listsMembersLocally: true });
+  cluster.balancers.set('x:1', () => (cluster.connections.length === 0 ? 'a:1' : 'b:1'));
+  const { clock, client, faults } = await cluster.connect();
+  faults.set('a:1', 'oneWay');
+  await rejection(clock, calls.lock(client, 4_500));
+  await clock.settle(calls.lock(client, 4_500));
+  expect(cluster.endpointsOf('Lock')).toEqual(['a:1', 'b:1']);
+});
+
+test('after a timeout of the Lock RPC, calls avoid its endpoint until a check', async () => {
+  const cluster = await new FaultyCluster(all).connect();
+  const { clock, client, faults } = cluster;
+  faults.set('a:1', 'oneWay');
+  await rejection(clock, calls.lock(client, 1_500));
+  for (let i = 0; i < 4; i++) await clock.outcome(calls.lock(client, 1_500));
+  expect(cluster.endpointsOf('Lock')).toEqual(['a:1', 'b:1', 'c:1', 'b:1', 'c:1']);
+});

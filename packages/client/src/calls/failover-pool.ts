@@ -87,10 +87,14 @@ export class FailoverPool extends EndpointPool {
     this.doubt(connection);
     if (connection.hasGrace && this.#isNew(connection)) return;
     // A faulty connection may still respond to probes. It is therefore also replaced if no call or
-    // stream has had a response on it since this call began, unless an outage or a parked call explains that.
-    const isUnexplained = kind !== 'parked' && connection.state === 'serving' && this.#outage === undefined;
+    // stream has had a response on it since this call began, unless an outage explains that.
+    const isUnexplained = connection.state === 'serving' && this.#outage === undefined;
     if (connection.isSilentSince(sentMs)) this.stalled(connection);
-    else if (isUnexplained && connection.flightsAtResponse <= sequence) this.#replace(connection);
+    else if (isUnexplained && connection.flightsAtResponse <= sequence) {
+      // A parked call may only be waiting for its turn, so the other endpoints take over until the check.
+      if (kind === 'parked' && this.dialers.length > 1 && connection.probes !== undefined) connection.mark('avoided');
+      else this.#replace(connection);
+    }
   }
 
   /** Replaces the connection, and keeps calls off the others until they respond. */
