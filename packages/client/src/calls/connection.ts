@@ -76,8 +76,10 @@ export class Connection {
   flightsAtResponse = 0;
   /** Start time of the first call or probe. */
   firstUsedMs: number | undefined;
-  /** Whether it outlasts the timeouts of calls while it is new. */
-  hasGrace = false;
+  /** Start time of its first dial, if it succeeds another connection. */
+  openedMs = 0;
+  /** Number of replacements in quick succession that led to it. */
+  streak = 0;
   readonly #probes: Probes | undefined;
   #state: ConnectionState = 'serving';
   /** Start time of the first call or probe since the last response, or undefined if there was none. */

@@ -53,8 +53,8 @@ test('the number of dials per endpoint is bounded, whatever the calls do', async
       for (const endpoint of endpoints) {
         const dials = redials.filter(({ dial }) => dial.client === client && dial.endpoint === endpoint);
         const established = dials.filter(({ wasEstablished }) => wasEstablished).length;
-        // The pause can cost a replacement and a trial. After that, every other connection lasts for its grace period.
-        expect(established).toBeLessThanOrEqual(2 + (2 * durationMs) / 5_000);
+        // The pause can cost a replacement and a trial. After that, every fifth connection lasts for its grace period.
+        expect(established).toBeLessThanOrEqual(2 + (5 * durationMs) / 5_000);
         // A dial is raced after each timeout of 2 s. The transport repeats it after 20 s.
         const periodicDials = durationMs / 2_000 + durationMs / 20_000;
         expect(dials.length).toBeLessThanOrEqual(2 + established + periodicDials);
@@ -172,6 +172,26 @@ test.for([0, 5_000])('timeouts leave a first redial to the faulty member, %i ms 
   const outcomes = [];
   for (let i = 0; i < 4; i++, await clock.run(100)) outcomes.push((await clock.outcome(calls.get(client, 300))).status);
   expect(outcomes).toEqual(['rejected', 'rejected', 'rejected', 'fulfilled']);
+});
+
+test('each of four drops in quick succession costs one timeout', async () => {
+  const { clock, client, connections } = await new FaultyCluster(['a:1']).connect();
+  for (let drops = 1; drops <= 4; drops++, await clock.run(100)) {
+    connections.at(-1)!.stall();
+    await rejection(clock, calls.get(client, 300));
+    await clock.settle(calls.get(client, 300));
+    expect(connections).toHaveLength(1 + drops);
+  }
+});
+
+test.for([2, 3, 4])('timeouts leave the faulty member after %i redials in a row have reached it', async (redials) => {
+  const cluster = new FaultyCluster(['x:1']);
+  cluster.balancers.set('x:1', () => (cluster.connections.length <= redials ? 'a:1' : 'b:1'));
+  const { clock, client, faults } = await cluster.connect();
+  faults.set('a:1', 'oneWay');
+  const beganMs = clock.nowMs();
+  while ((await clock.outcome(calls.get(client, 300))).status === 'rejected') await clock.run(50);
+  expect(clock.nowMs() - beganMs).toBeLessThan(4_000);
 });
 
 test('timeouts of the Lock RPC close no connection that responds to probes', async () => {

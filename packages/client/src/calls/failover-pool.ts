@@ -44,6 +44,8 @@ const firstTrialAfterMs = 2_000;
 const trialIntervalMaxMs = 10_000;
 /** Time for a check to judge a new connection, from its first call or probe. */
 const graceMs = 5_000;
+/** A redial may lead back to the faulty member, which a further timeout leaves sooner than a check. This many do so in a row. */
+const streakMax = 5;
 
 export class FailoverPool extends EndpointPool {
   readonly #options: FailoverOptions;
@@ -85,7 +87,7 @@ export class FailoverPool extends EndpointPool {
 
   timedOut(connection: Connection, { kind, sentMs, sequence }: Flight): void {
     this.doubt(connection);
-    if (connection.hasGrace && this.#isNew(connection)) return;
+    if (this.#hasGrace(connection, sentMs)) return;
     // A faulty connection may still respond to probes. It is therefore also replaced if no call or
     // stream has had a response on it since this call began, unless an outage explains that.
     const isUnexplained = connection.state === 'serving' && this.#outage === undefined;
@@ -140,11 +142,19 @@ export class FailoverPool extends EndpointPool {
     const connection = new Connection(dialer, channel, probes);
     if (dialer.connection !== undefined && connection.probes !== undefined) {
       connection.mark('avoided');
-      // A first redial may lead back to the faulty member, and a further timeout leaves it sooner than a check.
-      connection.hasGrace = isTrial || (dialer.dials > 1 && this.#isNew(dialer.connection));
+      connection.openedMs = this.clock.nowMs();
+      connection.streak = isTrial ? streakMax : this.#isNew(dialer.connection) ? dialer.connection.streak + 1 : 1;
     }
     this.connections.add(connection);
     return connection;
+  }
+
+  /** Returns true if the connection outlasts the timeout of an attempt that began at `sentMs`. */
+  #hasGrace(connection: Connection, sentMs: number): boolean {
+    const { streak, openedMs, firstUsedMs = sentMs } = connection;
+    if (streak < 2 || !this.#isNew(connection)) return false;
+    // An attempt that had less time than the dial took says nothing about the connection.
+    return streak >= streakMax || this.clock.nowMs() - sentMs < firstUsedMs - openedMs;
   }
 
   #isNew({ firstUsedMs }: Connection): boolean {
