@@ -143,6 +143,17 @@ test.each(['vanished', 'leaderless', 'oneWay'] as const)(
   },
 );
 
+test('a trial takes over from an untested connection that replaced the checked one', async () => {
+  const cluster = Object.assign(new FaultyCluster(['name:1']), { roundTripMs: 40 });
+  cluster.balancers.set('name:1', (isTrial) => (isTrial ? 'b:1' : 'a:1'));
+  const { clock, client, faults } = await cluster.connect();
+  faults.set('a:1', 'oneWay');
+  // The status calls after each timeout get only 30 ms, so the connection is silent during its read probe.
+  const failuresMs = keepCalling(cluster, 50, () => calls.get(client, 300));
+  await clock.run(15_000);
+  expect(failuresMs.filter((timeMs) => timeMs > 10_000)).toEqual([]);
+});
+
 test('a short pause costs two redials, even if a handshake takes longer than the timeout of a call', async () => {
   const cluster = await new FaultyCluster(['a:1']).connect();
   await cluster.clock.run(5_000);

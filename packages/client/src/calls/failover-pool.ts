@@ -240,7 +240,9 @@ export class FailoverPool extends EndpointPool {
       if (trial !== undefined) {
         // Every other connection has just failed its probe too.
         if (isFault(health)) for (const { connection: other } of this.dialers) if (other?.probes) other.mark('avoided');
-        this.#decide(trial, isFault(health));
+        // If the connection was replaced during the check, its successor may have reached the same member.
+        const isUntested = connection.state === 'retired' && trial.dialer.connection!.state === 'avoided';
+        this.#decide(trial, isFault(health) || isUntested);
       }
     }
     const stalledChecks = probes.endCheck(beganMs, health === 'stalled');
