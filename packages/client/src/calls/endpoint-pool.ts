@@ -81,7 +81,7 @@ export abstract class EndpointPool {
 
   /** Number of dials so far to the configured endpoints. */
   get dialCount(): number {
-    return dialsOf(this.dialers);
+    return this.dialers.reduce((sum, { dials }) => sum + dials, 0);
   }
 
   /** Returns the error for a call after {@link close}. */
