@@ -245,7 +245,7 @@ describe('the environment', () => {
     });
   });
 
-  test.skipIf(process.platform === 'win32')('asks to start an application that left its socket behind', async () => {
+  test.skipIf(process.platform === 'win32')('asks to start an application only if its socket is stale', async () => {
     const root = mkdtempSync(join(tmpdir(), 'kvctl-'));
     onTestFinished(() => rmSync(root, { recursive: true }));
     mkdirSync(join(root, 'socket.tmp'), { mode: 0o700 });
@@ -256,6 +256,10 @@ describe('the environment', () => {
     expect(await new FakeCluster().run(['get', 'k', '--data-dir', root])).toMatchObject({
       code: 1,
       stderr: expect.stringMatching(/^Hint: the application must be running.*\nError: context deadline exceeded\n$/s),
+    });
+    expect(await new FakeCluster().freeze().run(['get', 'k', '--data-dir', root])).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/^Warning: .*no connection within 2000 ms\nError: context deadline exceeded\n$/),
     });
   });
 

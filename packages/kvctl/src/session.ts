@@ -167,9 +167,10 @@ async function runSession(
     await body({ client, format, call, longCall, globals, terminal, kvctl, tls: options.tls, open, openDestination });
   } catch (error) {
     const cause = error instanceof ExitError ? error.cause : error;
-    // An application that was killed leaves its socket behind.
-    const isUnreachable = cause instanceof RpcError && !cause.sent && cause.cause instanceof RpcError;
-    if (socket !== undefined && isUnreachable) terminal.err(stoppedHint);
+    // An application that was killed leaves its socket behind. A busy or paused one does not refuse connections.
+    const dialError = cause instanceof RpcError && !cause.sent ? cause.cause : undefined;
+    const isRefused = dialError instanceof RpcError && dialError.details.includes('ECONNREFUSED');
+    if (socket !== undefined && isRefused) terminal.err(stoppedHint);
     // The error of a full disk has its own advice.
     if (cause instanceof KvError && cause.code === 'noSpace' && !isDiskFullText(cause.message)) {
       const status = await destination.client.maintenance.status(undefined, call).catch(() => undefined);

@@ -71,6 +71,7 @@ export class FakeCluster {
   readonly #streams: Map<string, Pick<FakeStreams<unknown, unknown>, 'open'>> = new Map();
   readonly #parts: Map<string, readonly Buffer[]> = new Map();
   readonly #interrupts = new Set<(name: Interrupt) => void>();
+  #isFrozen = false;
 
   /** Sets the response to a unary method, for one endpoint or all of them. */
   respond<Request, Response>(
@@ -103,6 +104,12 @@ export class FakeCluster {
 
   reject(method: AnyMethod, status: StatusCode, details: string, endpoint = '*'): this {
     this.#results.set(`${endpoint}${method.path}`, { status, details });
+    return this;
+  }
+
+  /** Makes calls without a response fail as if their dial had timed out, instead of being refused. */
+  freeze(): this {
+    this.#isFrozen = true;
     return this;
   }
 
@@ -190,8 +197,12 @@ export class FakeCluster {
         note({ endpoint, path, request, atMs: clock.nowMs(), timeoutMs, token: metadata['token'] });
         const result = this.#results.get(endpoint + path) ?? this.#results.get(`*${path}`);
         if (result !== undefined && 'bytes' in result) return result.bytes;
-        const refused = { status: Status.UNAVAILABLE, details: `connect ECONNREFUSED ${endpoint}` };
-        throw new RpcError({ ...(result ?? refused), endpoint, sent: result !== undefined });
+        const details = this.#isFrozen ? 'no connection within 2000 ms' : `connect ECONNREFUSED ${endpoint}`;
+        throw new RpcError({
+          ...(result ?? { status: Status.UNAVAILABLE, details }),
+          endpoint,
+          sent: result !== undefined,
+        });
       },
       serverStream: (path, request, { timeoutMs, metadata }) => {
         note({ endpoint, path, request, atMs: clock.nowMs(), timeoutMs, token: metadata['token'] });
