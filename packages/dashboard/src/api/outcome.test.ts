@@ -73,8 +73,8 @@ test.each<[string, Respond]>([
 
 test('does not deny a change that may have conflicted with itself', async () => {
   serve(conflictWith('v'), conflictWith(undefined));
-  expect((await failure(writeKey('k', 'v', 3))).text).toMatch(/^Not confirmed: the key already has this value/);
-  expect((await failure(deleteKey('k', 3))).text).toMatch(/^Not confirmed: the key is already deleted/);
+  expect((await failure(writeKey('k', 'v', 3))).text).toBe('Nothing left to do: the key already has this value.');
+  expect((await failure(deleteKey('k', 3))).text).toBe('Nothing left to do: the key is already deleted.');
 });
 
 test('a rejected retry does not settle an earlier attempt', async () => {

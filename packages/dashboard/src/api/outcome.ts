@@ -7,6 +7,9 @@ import { GatewayError } from './gateway.ts';
 /** The error of an action that changed nothing, such as a transaction whose comparison failed. */
 export class RejectedError extends Error {}
 
+/** The error of an action whose result is already in place, possibly because of an earlier copy of its request. */
+export class AlreadyDoneError extends Error {}
+
 export interface Failure {
   /** True if no attempt so far has changed anything, or can still do so. */
   readonly isRejected: boolean;
@@ -43,6 +46,7 @@ const advice = 'Check before you try again.';
 
 export function failureOf(error: unknown, { label, previous }: FailureContext): Failure {
   const reason = messageOf(error);
+  if (error instanceof AlreadyDoneError) return { isRejected: false, text: `Nothing left to do: ${reason}.` };
   if (error instanceof IncompleteError) {
     const rest = isRejection(error.cause)
       ? 'The rest was rejected.'

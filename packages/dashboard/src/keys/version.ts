@@ -3,7 +3,7 @@
  */
 import { call } from '../api/gateway.ts';
 import { type KeyValue, numberOf, type RangeResponse, type TxnResponse } from '../api/messages.ts';
-import { RejectedError } from '../api/outcome.ts';
+import { AlreadyDoneError, RejectedError } from '../api/outcome.ts';
 import { type ByteString, fromBase64, prefixRange, toBase64 } from '../text/bytes.ts';
 
 /** One version of a key. */
@@ -72,7 +72,7 @@ async function change({ key, revision, value }: Change, request: object): Promis
   const stored = responses?.[0]?.response_range?.kvs?.[0];
   // Browsers and proxies resend a request whose connection broke, so a change can conflict with itself.
   if ((stored && fromBase64(stored.value)) === value)
-    throw new Error(value === undefined ? 'the key is already deleted' : 'the key already has this value');
+    throw new AlreadyDoneError(value === undefined ? 'the key is already deleted' : 'the key already has this value');
   throw new RejectedError(
     revision === 0 ? 'the key already exists' : 'the key was modified by another client; reload it to see the change',
   );
