@@ -31,7 +31,9 @@ test("shows the range of the queue's backlogs for each number of members", () =>
     formatHeadline({ 'queue-workers': step({ rows }) })
       .split('\n')
       .at(-1),
-  ).toBe("The job queue runs at 0.60× to 0.90× of BullMQ's rate on one member, and at 0.30× to 1.20× on three.");
+  ).toBe(
+    "The job queue runs at 0.60× to 0.90× of BullMQ's rate on one member, and at 0.30× to 1.20× on three with added network latency.",
+  );
 });
 
 test('starts with the embedded reads and writes, and marks a load without results', () => {

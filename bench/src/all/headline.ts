@@ -34,7 +34,7 @@ export function formatHeadline(figures: Figures): string {
     ],
   );
   const [one, three] = [againstBullMq(figures, 1), againstBullMq(figures, 3)];
-  return `${table}\n\nThe job queue runs at ${one} of BullMQ's rate on one member, and at ${three} on three.`;
+  return `${table}\n\nThe job queue runs at ${one} of BullMQ's rate on one member, and at ${three} on three with added network latency.`;
 }
 
 function againstSqlite(figures: Figures, operation: string, keyCount: number, callers: number): string {
