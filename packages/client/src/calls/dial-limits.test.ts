@@ -117,6 +117,14 @@ test('a slow handshake completes after an earlier dial has reached a frozen memb
   expect(connections.filter(({ isFinished }) => !isFinished)).toHaveLength(1);
 });
 
+test('an overdue dial to a frozen member releases its slot at a balancer with a connection limit', async () => {
+  const { clock, client, faults, balancers, connections } = new FaultyCluster(['x:1']);
+  faults.set('a:1', 'vanished');
+  // Connections beyond the limit get no response either.
+  balancers.set('x:1', () => (connections[0]?.isFinished === true ? 'b:1' : 'a:1'));
+  expect((await clock.outcome(calls.get(client, 170_000))).status).toBe('fulfilled');
+});
+
 test('a trial races a dial that reaches a frozen member after refused dials', async () => {
   const { clock, client, faults, balancers, connections } = new FaultyCluster(['x:1']);
   faults.set('a:1', 'vanished');

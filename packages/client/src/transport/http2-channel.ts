@@ -36,6 +36,8 @@ export interface Http2ChannelOptions {
 
 /** Calls within this many milliseconds of a refused connection fail without reconnecting. */
 const refusedMs = 50;
+/** An overdue attempt is closed after this many later ones have failed, because it may hold a proxy's last connection slot. */
+const failuresWhileOverdueMax = 6;
 
 export class Http2Channel implements Channel {
   readonly carriesAnyPath = true;
@@ -44,6 +46,7 @@ export class Http2Channel implements Channel {
   #connection: ChannelConnection | undefined;
   /** An earlier attempt that keeps its place in the member's queue of handshakes. Undefined while the channel is ready. */
   #overdue: ChannelConnection | undefined;
+  #failuresWhileOverdue = 0;
   #isReady = false;
   #isClosed = false;
   /** Reason why there is no connection. */
@@ -159,6 +162,7 @@ export class Http2Channel implements Channel {
         if (this.#parts.keepsOverdue !== true || this.#overdue !== undefined) return false;
         this.#lost(connection, 'connection timed out', undefined);
         this.#overdue = connection;
+        this.#failuresWhileOverdue = 0;
         return true;
       },
       onClosed: (reason, error) => this.#lost(connection, reason, error),
@@ -180,6 +184,7 @@ export class Http2Channel implements Channel {
       return;
     }
     if (this.#isClosed) return;
+    if (++this.#failuresWhileOverdue >= failuresWhileOverdueMax) this.#overdue?.close();
     this.#connectError = this.#parts.explain(reason, error);
     this.#refusedAtMs = this.#parts.clock.nowMs();
     this.#wake();
