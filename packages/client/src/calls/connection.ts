@@ -78,6 +78,8 @@ export class Connection {
   firstUsedMs: number | undefined;
   /** Start time of its first dial, if it succeeds another connection. */
   openedMs = 0;
+  /** Time at which a dial first succeeded within its timeout. */
+  connectedMs: number | undefined;
   /** Number of replacements in quick succession that led to it. */
   streak = 0;
   readonly #probes: Probes | undefined;

@@ -193,11 +193,13 @@ test.for([0, 5_000])('timeouts leave a first redial to the faulty member, %i ms 
   expect(outcomes).toEqual(['rejected', 'rejected', 'rejected', 'fulfilled']);
 });
 
-test('each of four drops in quick succession costs one timeout', async () => {
-  const { clock, client, connections } = await new FaultyCluster(['a:1']).connect();
+test.for([0, 400])('each of four drops costs one timeout, if the caller then waits for %i ms', async (waitMs) => {
+  const cluster = Object.assign(new FaultyCluster(['a:1']), { handshakeMs: 50 });
+  const { clock, client, connections } = await cluster.connect();
   for (let drops = 1; drops <= 4; drops++, await clock.run(100)) {
     connections.at(-1)!.stall();
-    await rejection(clock, calls.get(client, 300));
+    await rejection(clock, calls.get(client, 100));
+    await clock.run(waitMs);
     await clock.settle(calls.get(client, 300));
     expect(connections).toHaveLength(1 + drops);
   }

@@ -204,6 +204,7 @@ export abstract class EndpointPool {
     const { dialer } = connection;
     if (connection.state === 'retired' || this.isClosed) return;
     dialer.lastDial = outcome;
+    if (outcome === 'connected') connection.connectedMs ??= this.clock.nowMs();
     dialer.misses = outcome === 'connected' ? 0 : dialer.misses + 1;
     // A call that finds no other endpoint will report the reason.
     if (outcome === 'refused') this.#backOff(dialer);

@@ -151,10 +151,10 @@ export class FailoverPool extends EndpointPool {
 
   /** Returns true if the connection outlasts the timeout of an attempt that began at `sentMs`. */
   #hasGrace(connection: Connection, sentMs: number): boolean {
-    const { streak, openedMs, firstUsedMs = sentMs } = connection;
+    const { streak, openedMs, firstUsedMs = sentMs, connectedMs = firstUsedMs } = connection;
     if (streak < 2 || !this.#isNew(connection)) return false;
     // An attempt that had less time than the dial took says nothing about the connection.
-    return streak >= streakMax || this.clock.nowMs() - sentMs < firstUsedMs - openedMs;
+    return streak >= streakMax || this.clock.nowMs() - sentMs < connectedMs - openedMs;
   }
 
   #isNew({ firstUsedMs }: Connection): boolean {
