@@ -132,18 +132,14 @@ test('a member may receive a snapshot for any time, and take as long again and 3
   expect(member.silent(limits.stallMs, ProgressState.probe)).toMatchObject({ downReason: 'stalled' });
 });
 
-test('a member is stalled if the transfer of its snapshot keeps restarting', () => {
+test('a member is not stalled by a long transfer that follows several interrupted ones', () => {
   const member = new Observed();
   member.up(100);
-  const restart = (forMs: number): Health => {
-    member.silent(100, ProgressState.snapshot);
-    return member.receivesSnapshot(forMs);
-  };
-  member.receivesSnapshot(1_000);
-  restart(1_000);
-  expect(restart(100_000)).toMatchObject(healthy);
-  for (let i = 0; i < 150; i++) restart(1_000);
-  expect(restart(1_000)).toMatchObject({ downReason: 'stalled' });
+  for (let i = 0; i < 5; i++) {
+    member.receivesSnapshot(3_000);
+    member.silent(1_000, ProgressState.snapshot);
+  }
+  expect(member.receivesSnapshot(200_000)).toMatchObject(healthy);
 });
 
 test('a member is stalled if the transfer of its snapshot hangs', () => {

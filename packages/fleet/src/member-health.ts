@@ -38,8 +38,6 @@ const failureMinMs = 250;
 const failuresUntilFlapping = 3;
 /** Time to prepare or install a snapshot, in addition to as long as its transfer has taken. */
 const snapshotPauseMs = 30_000;
-/** Restarts after which a transfer is no longer progress. One that does not fit on the member's disk restarts forever. */
-const snapshotRestartsMax = 3;
 
 export class MemberHealth {
   readonly #stableMs: number;
@@ -108,7 +106,7 @@ class StallTimer {
   #match = 0;
   #waitedMs = 0;
   /** The snapshot transfer since the last acknowledgment, up to when it last advanced. */
-  #transfer: { readonly bytes: number; readonly tookMs: number; readonly restarts: number } | undefined;
+  #transfer: { readonly bytes: number; readonly tookMs: number } | undefined;
 
   constructor(stallMs: number) {
     this.#stallMs = stallMs;
@@ -129,13 +127,7 @@ class StallTimer {
     if (this.isStalled) return;
     this.#waitedMs += tickMs;
     if (progress.state !== ProgressState.snapshot || snapshotBytes === this.#transfer?.bytes) return;
-    const { bytes, tookMs, restarts } = this.#transfer ?? { bytes: 0, tookMs: 0, restarts: 0 };
-    if (restarts === snapshotRestartsMax) return;
-    this.#transfer = {
-      bytes: snapshotBytes,
-      tookMs: tookMs + this.#waitedMs,
-      restarts: restarts + Number(snapshotBytes < bytes),
-    };
+    this.#transfer = { bytes: snapshotBytes, tookMs: (this.#transfer?.tookMs ?? 0) + this.#waitedMs };
     this.#waitedMs = 0;
   }
 }

@@ -10,7 +10,9 @@ import {
   type PeerJoinResponse,
   type PeerLeaseResponse,
   type PeerPromoteResponse,
+  Status,
 } from '@quorate/proto';
+import { StatusError } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { LeaseKeeper } from '../leases/lease-keeper.ts';
@@ -77,10 +79,10 @@ export class PeerEvents implements PeerHandler {
           reason: String(error),
           advice: 'free up space for a second copy of the store; the leader keeps retrying',
         });
-      } else if (error instanceof StorageError && !(error instanceof CorruptionError)) {
-        // Any other local disk failure is fatal. A corrupt stream is the sender's problem.
-        runtime.onFatal(error);
+        throw new StatusError(Status.RESOURCE_EXHAUSTED, (error as Error).message, { cause: error });
       }
+      // Any other local disk failure is fatal. A corrupt stream is the sender's problem.
+      if (error instanceof StorageError && !(error instanceof CorruptionError)) runtime.onFatal(error);
       throw error;
     }
   }

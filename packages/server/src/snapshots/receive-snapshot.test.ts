@@ -6,7 +6,7 @@ import { ConsistentIndex } from '@quorate/apply';
 import { type BackendFactory, buckets, MemoryBackendFactory } from '@quorate/backend';
 import { Deferred, MemoryDisk, noCrashPoints, StorageError, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { ConfState, Message, MessageType } from '@quorate/proto';
+import { ConfState, Message, MessageType, Status } from '@quorate/proto';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { type MemberConfig, memberDefaults } from '../config.ts';
@@ -192,7 +192,10 @@ describe('an embedded member', () => {
     const member = await start();
     await until(member.state.commits.commitDurably());
     isFull = true;
-    await expect(until(receive(await state(10)))).rejects.toBe(noSpace);
+    await expect(until(receive(await state(10)))).rejects.toMatchObject({
+      status: Status.RESOURCE_EXHAUSTED,
+      cause: noSpace,
+    });
     expect(await backends.exists(nextStoreName)).toBe(false);
     isFull = false;
     await until(receive(await state(20)));

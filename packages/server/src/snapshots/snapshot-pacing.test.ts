@@ -1,7 +1,8 @@
 import type { Backend } from '@quorate/backend';
 import { type LogFields, type Logger, type MetricSpec, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { Message } from '@quorate/proto';
+import { Message, Status } from '@quorate/proto';
+import { StatusError } from '@quorate/rpc';
 import { expect, test } from 'vitest';
 import type { SnapshotChunks } from '../peers/peer-transport.ts';
 import { SnapshotPacing } from './snapshot-pacing.ts';
@@ -94,6 +95,25 @@ test('aborts a transfer that is no longer needed', async () => {
   const isWanted = (): boolean => arrived.length < 2;
   await expect(transfer.send(message, state, { ...hooks, isWanted })).rejects.toThrow('the leader changed');
   expect(arrived).toHaveLength(2);
+});
+
+test("a retry is progress unless the peer's disk was full", async () => {
+  const { transfer } = setUp(0, [10, 10]);
+  const progressOfAttempt = async (failure?: StatusError): Promise<number> => {
+    let bytes = 0;
+    const isWanted = (): boolean => {
+      bytes = transfer.bytesSentTo(message.to);
+      if (failure !== undefined) throw failure;
+      return true;
+    };
+    await transfer.send(message, state, { ...hooks, isWanted }).catch(() => {});
+    return bytes;
+  };
+  const reset = new StatusError(Status.UNAVAILABLE, 'connection reset');
+  const full = new StatusError(Status.RESOURCE_EXHAUSTED, 'no space left on device');
+  const progress: number[] = [];
+  for (const failure of [reset, full, full, undefined, undefined]) progress.push(await progressOfAttempt(failure));
+  expect(progress).toEqual([10, 10, 0, 0, 20]);
 });
 
 test('both sides count the outcome of a transfer and log its progress', async () => {

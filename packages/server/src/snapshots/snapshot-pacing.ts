@@ -18,7 +18,8 @@ import {
   type Problem,
   sleep,
 } from '@quorate/base';
-import type { Message } from '@quorate/proto';
+import { type Message, Status } from '@quorate/proto';
+import { StatusError } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import type { SendHooks } from '../consensus/replicated-state-machine.ts';
 import type { PeerTransport, SnapshotChunks, SnapshotStream } from '../peers/peer-transport.ts';
@@ -56,6 +57,8 @@ export class SnapshotPacing {
   readonly #options: SnapshotPacingOptions;
   readonly #series = new Map<string, Series>();
   readonly #running = { send: new Map<MemberId, Progress>(), receive: new Map<MemberId, Progress>() };
+  /** The peers that have rejected a snapshot because of a full disk, and have accepted none since. */
+  readonly #fullPeers = new Set<MemberId>();
 
   constructor(options: SnapshotPacingOptions) {
     this.#options = options;
@@ -71,8 +74,12 @@ export class SnapshotPacing {
     return { level: 'warn', message, facts: { to, bytes, ofAbout }, isLogged: true };
   }
 
-  /** Returns the progress of the snapshot that is being sent to `peer`, or 0 if there is none. */
+  /**
+   * Returns the progress of the snapshot that is being sent to `peer`, or 0 if there is none. A retry
+   * after a full disk is not progress, because it may restart forever.
+   */
   bytesSentTo(peer: MemberId): number {
+    if (this.#fullPeers.has(peer)) return 0;
     return this.#running.send.get(peer)?.bytes ?? 0;
   }
 
@@ -85,6 +92,10 @@ export class SnapshotPacing {
       try {
         onIndex(complete.snapshot?.metadata?.index ?? 0);
         await peers.sendSnapshot(complete, this.#paced(whileWanted(this.#counted('send', progress, chunks), isWanted)));
+        this.#fullPeers.delete(message.to);
+      } catch (error) {
+        if (error instanceof StatusError && error.status === Status.RESOURCE_EXHAUSTED) this.#fullPeers.add(message.to);
+        throw error;
       } finally {
         // A transport that cannot connect never reads the chunks.
         close();
