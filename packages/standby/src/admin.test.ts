@@ -72,7 +72,9 @@ describe('StandbyAdmin', () => {
     );
     await world.during(admin.set({ actives: 2 }));
     await expect(world.during(admin.switch('a', { from: 'c' }))).resolves.toMatchObject({ active: 'a' });
-    await expect(world.during(admin.switch('c'))).rejects.toThrow('use the from option to select one of a, b');
+    await expect(world.during(admin.switch('c'))).rejects.toThrow(
+      'use the from option to select one of a, b (--from in kvctl)',
+    );
   });
 
   test('drains and resumes a member', async () => {

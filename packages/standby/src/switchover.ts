@@ -78,6 +78,6 @@ function slotFrom(view: GroupView, group: string, from: string | undefined): num
   if (actives === 1) return 0;
   const names = view.held.map((slot) => view.slot(slot).holder!.name).sort();
   throw new StandbyOperationError(
-    `several members of ${group} are active: use the from option to select one of ${names.join(', ')}`,
+    `several members of ${group} are active: use the from option to select one of ${names.join(', ')} (--from in kvctl)`,
   );
 }

@@ -118,7 +118,7 @@ describe('a time', () => {
     await recordValues(backup, 'four');
     await expect(backup.restored({ timeMs: fromMs + 5_000 })).rejects.toThrow(
       `the backup has a gap from ${timeText(fromMs)} to ${timeText(clock.wallMs())}; use --series 1 --rev 2 for ` +
-        'the state before it, or --series 2 --rev 5 for the state after it',
+        'the state before it, or --series 2 --rev 5 for the state after it, instead of --time',
     );
   });
 

@@ -184,7 +184,7 @@ async function findTime(disk: Disk, all: readonly Series[], timeMs: number): Pro
   if (wasAway && timeMs > before.timeMs && next.revision > before.revision) {
     warnings.push(
       `nothing is recorded between ${timeText(before.timeMs)} and ${timeText(next.timeMs)}, so changes made in ` +
-        `that period are not in this state; use --rev to select a revision after ${before.revision}`,
+        `that period are not in this state; use --rev instead of --time to select a revision after ${before.revision}`,
     );
   }
   return { series, ...before, requestedMs: timeMs, warnings };
@@ -222,7 +222,7 @@ async function uncoveredTime(disk: Disk, all: readonly Series[], previous: Serie
   }
   return new BackupError(
     `the backup has a gap from ${timeText(end.timeMs)} to ${timeText(next.timeMs)}; use ${endFlags} for the state ` +
-      `before it, or --series ${next.series} --rev ${next.revision} for the state after it`,
+      `before it, or --series ${next.series} --rev ${next.revision} for the state after it, instead of --time`,
   );
 }
 
