@@ -1,6 +1,9 @@
 /** The member's side of a call that a workload makes without a client or a network. */
+
 import { FatalError } from '@quorate/base';
+import { KvError } from '@quorate/proto';
 import type { CallGroup, Metadata, Reply, RpcStatus, ServerStream, ServiceMethod } from '@quorate/rpc';
+import type { Member } from '@quorate/server';
 import { SimCall } from './member-calls.ts';
 import type { SimProcess } from './process.ts';
 import type { SimMember } from './sim-member.ts';
@@ -21,6 +24,7 @@ export class DirectCall<Request, Response> extends SimCall implements Reply<Resp
   readonly queuedBytes = 0;
   readonly #host: SimMember;
   readonly #process: SimProcess;
+  readonly #member: Member;
   #caller: Caller<Response> | undefined;
   #onDrain: (() => void) | undefined;
   #flushedBytes = 0;
@@ -29,6 +33,7 @@ export class DirectCall<Request, Response> extends SimCall implements Reply<Resp
     super(group, method, metadata, undefined);
     this.#host = host;
     this.#process = host.process!;
+    this.#member = host.running!;
     this.#caller = caller;
   }
 
@@ -75,8 +80,9 @@ export class DirectCall<Request, Response> extends SimCall implements Reply<Resp
   }
 
   override fail(error: unknown): void {
-    // The real server exits on a fatal error. A TypeError is a bug in a handler.
-    if (error instanceof FatalError || error instanceof TypeError) this.#host.fail(error, this.#process);
+    // The real server exits on a fatal error, unless its member is already stopping. A TypeError is a bug in a handler.
+    if (error instanceof FatalError && this.#member.parts.live.stopping) super.fail(new KvError('stopped'));
+    else if (error instanceof FatalError || error instanceof TypeError) this.#host.fail(error, this.#process);
     else super.fail(error);
   }
 
