@@ -108,11 +108,29 @@ free_space() {
   done
 }
 
-# Succeeds if the directory holds at least 90% of the volume's used space. Otherwise, other files would take what is freed.
+# Succeeds if backups hold at least 90% of the volume's used space. Otherwise, other files would take what is freed.
 fills_volume() {
-  own_kib=$(du -sk "$directory/" 2>/dev/null | cut -f 1)
+  backups_kib=$(backup_sizes_kib 2>/dev/null | awk '{ sum += $1 } END { printf "%.0f", sum }')
   used_kib=$(df -Pk "$directory/" | awk 'NR == 2 { print $3 }')
-  [ $((own_kib * 10)) -ge $((used_kib * 9)) ]
+  [ $((backups_kib * 10)) -ge $((used_kib * 9)) ]
+}
+
+# Lists the size of this directory, and of the snapshots of other clusters on its volume.
+backup_sizes_kib() {
+  du -sk "$directory/"
+  find "$(volume_root)" -xdev -maxdepth 4 -samefile "$directory/" -prune -o \
+    -type f \( -name 'kvd-*.db' -o -name untested.db \) -exec du -k {} +
+}
+
+# Does not use the mount point that df prints, because systemd bind-mounts the directory itself.
+volume_root() {
+  root=$(cd "$directory" >/dev/null && pwd -P) || return
+  while [ "$root" != / ] && [ "$(volume_of "$root/..")" = "$(volume_of "$root")" ]; do root=$(dirname "$root"); done
+  printf '%s\n' "$root"
+}
+
+volume_of() {
+  df -Pk "$1" | awk 'NR == 2 { print $1, $2 }'
 }
 
 # Downloads a snapshot only to count its bytes, because the store's size includes the gaps in its pages.

@@ -33,25 +33,29 @@ const kvctl = `#!/bin/sh
       [ ! -e "$5" ] && mkdir "$5.restoring" && step restore && mv "$5.restoring" "$5";;
     verify*) step verify;;
   esac`;
-/** Reports a volume with space for the trial's 16 MiB, and for $COPIES snapshots. Other files take $OTHER_KIB. */
+/** Reports $VOLUME with space for the trial's 16 MiB, and for $COPIES snapshots. Other files take $OTHER_KIB. */
 const df = `#!/bin/sh
   echo header
-  count=$(find "$BACKUPS" -type f ! -name '.*' | wc -l)
+  [ ! "$2" -ef "$VOLUME/.." ] || exec echo parent 0 0 0
+  count=$(find "$VOLUME" -type f ! -name '.*' | wc -l)
   echo volume 0 $((count * 1024 + \${OTHER_KIB:-0})) $((16384 + (\${COPIES:-100} - count) * 1024 + 512))`;
 
 let root: string;
+let volume: string;
 let backups: string;
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'kvd-backup-'));
-  backups = join(root, 'my backups');
-  mkdirSync(backups);
+  volume = join(root, 'my volume');
+  backups = join(volume, 'east', 'my backups');
+  mkdirSync(backups, { recursive: true });
   for (const [name, text] of Object.entries({ kvctl, df })) writeFileSync(join(root, name), text, { mode: 0o755 });
 });
 afterEach(() => rmSync(root, { recursive: true }));
 
-function addSnapshots(agesInDays: readonly number[], { isCorrupt = false } = {}): void {
+function addSnapshots(agesInDays: readonly number[], { isCorrupt = false, directory = backups } = {}): void {
+  mkdirSync(directory, { recursive: true });
   for (const days of agesInDays) {
-    const path = join(backups, `kvd-${days}d.db`);
+    const path = join(directory, `kvd-${days}d.db`);
     // Random data takes its full size on a file system with compression too.
     writeFileSync(path, randomBytes(2 ** 20).fill(isCorrupt ? 'corrupt' : 'healthy', 0, 7));
     const time = Date.now() / 1000 - days * 86_400 - 60;
@@ -60,7 +64,7 @@ function addSnapshots(agesInDays: readonly number[], { isCorrupt = false } = {})
 }
 
 function backUp(settings: Record<string, string> = {}, wrapper: readonly string[] = []): SpawnSyncReturns<string> {
-  const env = { PATH: `${root}:${process.env['PATH']}`, BACKUPS: backups, KVCTL_ENDPOINTS: 'a', ...settings };
+  const env = { PATH: `${root}:${process.env['PATH']}`, VOLUME: volume, KVCTL_ENDPOINTS: 'a', ...settings };
   const [program, ...args] = [...wrapper, 'sh', '-c', 'SCRIPT_PID=$$ exec sh "$@"', 'sh', script, backups];
   return spawnSync(program!, args, { env, encoding: 'utf8' });
 }
@@ -173,6 +177,21 @@ describe('backup.sh', needs('date'), () => {
       const { status, stderr } = backUp({ COPIES: '5', OTHER_KIB: '1024' });
       expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
       expect(stderr).toMatch(/other files have filled the volume/);
+    });
+
+    test.each(['east/other', 'west/backups', '.'])("rotates alongside another cluster's snapshots in %s", (path) => {
+      const directory = join(volume, path);
+      addSnapshots([1, 2, 3, 4, 5]);
+      addSnapshots([6, 7, 8], { directory });
+      expect([backUp({ COPIES: '8' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
+      expect(readdirSync(directory).filter((name) => name.endsWith('.db'))).toHaveLength(3);
+    });
+
+    test('does not count the snapshots on another volume', () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      addSnapshots([6, 7, 8], { directory: root });
+      const { status } = backUp({ COPIES: '5', OTHER_KIB: '1024' });
+      expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
     });
 
     test.each([
