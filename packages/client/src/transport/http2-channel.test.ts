@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { createServer, type ServerHttp2Session } from 'node:http2';
-import { type AddressInfo, createServer as createNetServer, type Socket } from 'node:net';
+import { type AddressInfo, createServer as createNetServer, type Server, type Socket } from 'node:net';
 import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Status } from '@quorate/proto';
@@ -10,26 +10,27 @@ import { systemClock } from '../common/system.ts';
 import { parseEndpoint } from './endpoint.ts';
 import { Http2Channel, type Http2ChannelOptions } from './http2-channel.ts';
 
+function channelTo(
+  server: Server,
+  connection: Pick<Http2ChannelOptions, 'keepalive'> & { clock: ManualClock; connectTimeoutMs: number },
+  channel: Pick<Http2ChannelOptions, 'clock' | 'keepsOverdue'>,
+): Http2Channel {
+  const { port } = server.address() as AddressInfo;
+  const options = { host: '127.0.0.1', port, logger: silentLogger, receiveBytesMax: 1024, ...connection };
+  return new Http2Channel(parseEndpoint(`127.0.0.1:${port}`), {
+    keepalive: connection.keepalive,
+    connect: (events) => connectH2({ ...options, ...events }, h2Limits),
+    explain: String,
+    ...channel,
+  });
+}
+
 test('doubles the ping interval after the server reports too many pings', async () => {
   const clock = new ManualClock();
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  const options = {
-    host: '127.0.0.1',
-    port,
-    clock,
-    logger: silentLogger,
-    receiveBytesMax: 1024,
-    keepalive: { intervalMs: 1_000, timeoutMs: 100_000 },
-    connectTimeoutMs: 100_000,
-  };
-  const channel = new Http2Channel(parseEndpoint(`127.0.0.1:${port}`), {
-    clock: systemClock,
-    keepalive: options.keepalive,
-    connect: (events) => connectH2({ ...options, ...events }, h2Limits),
-    explain: String,
-  });
+  const keepalive = { intervalMs: 1_000, timeoutMs: 100_000 };
+  const channel = channelTo(server, { clock, keepalive, connectTimeoutMs: 100_000 }, { clock: systemClock });
 
   const connected = async (): Promise<ServerHttp2Session> => {
     const session = once(server, 'session');
@@ -85,23 +86,8 @@ test.for(['overdue', 'latest', 'neither'] as const)(
     const clock = new ManualClock();
     const server = createNetServer((socket) => socket.resume()).listen(0, '127.0.0.1');
     await once(server, 'listening');
-    const { port } = server.address() as AddressInfo;
     const keepalive = { intervalMs: 100_000, timeoutMs: 100_000 };
-    const options = {
-      host: '127.0.0.1',
-      port,
-      clock,
-      logger: silentLogger,
-      receiveBytesMax: 1024,
-      connectTimeoutMs: 1_000,
-    };
-    const channel = new Http2Channel(parseEndpoint(`127.0.0.1:${port}`), {
-      clock,
-      keepalive,
-      connect: (events) => connectH2({ ...options, ...events }, h2Limits),
-      keepsOverdue: true,
-      explain: String,
-    });
+    const channel = channelTo(server, { clock, keepalive, connectTimeoutMs: 1_000 }, { clock, keepsOverdue: true });
     const sockets: Socket[] = [];
     let attempt: Promise<void> | undefined;
     for (let i = 0; i < 3; i++) {
