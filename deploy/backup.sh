@@ -96,7 +96,7 @@ free_space() {
     advice='deleting older snapshots would not free that; enlarge the volume'
   else
     candidates=$(expendable_snapshots | only_expired)
-    advice='other files have filled the volume; free up space, or give the backups their own volume'
+    advice='other files have filled the volume; free up space, or give these backups their own volume'
   fi
   selected=$(printf '%s\n' "$candidates" | first_totaling "$missing_kib") || {
     echo "Error: a backup needs $missing_kib KiB more in $directory, and $advice" >&2
@@ -108,18 +108,21 @@ free_space() {
   done
 }
 
-# Succeeds if backups hold at least 90% of the volume's used space. Otherwise, other files would take what is freed.
+# Succeeds if this directory's snapshots take at least 9 times the space of the files that are no cluster's snapshots.
+# Otherwise, those files would take what is freed.
 fills_volume() {
-  backups_kib=$(backup_sizes_kib 2>/dev/null | awk '{ sum += $1 } END { printf "%.0f", sum }')
+  own_kib=$(snapshots_kib 1 "$directory/")
+  all_kib=$(snapshots_kib 4 "$directory/" "$(volume_root)")
   used_kib=$(df -Pk "$directory/" | awk 'NR == 2 { print $3 }')
-  [ $((backups_kib * 10)) -ge $((used_kib * 9)) ]
+  [ "$own_kib" -ge $(((used_kib - all_kib) * 9)) ]
 }
 
-# Lists the size of this directory, and of the snapshots of other clusters on its volume.
-backup_sizes_kib() {
-  du -sk "$directory/"
-  find "$(volume_root)" -xdev -maxdepth 4 -samefile "$directory/" -prune -o \
-    -type f \( -name 'kvd-*.db' -o -name untested.db \) -exec du -k {} +
+# Prints the total size of the snapshots down to depth $1 of the given directories. Counts each inode once.
+snapshots_kib() {
+  depth=$1
+  shift
+  find "$@" -xdev -maxdepth "$depth" -type f \( -name 'kvd-*.db' -o -name untested.db \) -exec ls -iks {} + 2>/dev/null |
+    awk '!seen[$1]++ { sum += $2 } END { printf "%.0f\n", sum }'
 }
 
 # Does not use the mount point that df prints, because systemd bind-mounts the directory itself.

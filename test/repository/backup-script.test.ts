@@ -4,7 +4,7 @@
  */
 import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { linkSync, mkdirSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -185,6 +185,28 @@ describe('backup.sh', needs('date'), () => {
       addSnapshots([6, 7, 8], { directory });
       expect([backUp({ COPIES: '8' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
       expect(readdirSync(directory).filter((name) => name.endsWith('.db'))).toHaveLength(3);
+    });
+
+    test("does not let a large cluster's snapshots hide other files", () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      addSnapshots([6, 7, 8, 9, 10], { directory: join(volume, 'west') });
+      const { status } = backUp({ COPIES: '10', OTHER_KIB: '1024' });
+      expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
+    });
+
+    test('deletes no unexpired snapshot if other files in its own directory have filled it', () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      writeFileSync(join(backups, 'log'), randomBytes(2 ** 20));
+      const { status } = backUp({ COPIES: '6' });
+      expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'log', 'untested.db']]);
+    });
+
+    test('counts a snapshot with two hard links once', () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      linkSync(join(backups, 'kvd-1d.db'), join(volume, 'kvd-weekly.db'));
+      // The fake df counts the link as a file, which stands for 1 MiB of other files.
+      const { status } = backUp({ COPIES: '6' });
+      expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
     });
 
     test('does not count the snapshots on another volume', () => {
