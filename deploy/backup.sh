@@ -108,21 +108,20 @@ free_space() {
   done
 }
 
-# Succeeds if this directory's snapshots take at least 9 times the space of the files that are no cluster's snapshots.
+# Succeeds if this directory's snapshots take 9 times the space of the files that belong to no cluster's backups.
 # Otherwise, those files would take what is freed.
 fills_volume() {
-  own_kib=$(snapshots_kib 1 "$directory/")
-  all_kib=$(snapshots_kib 4 "$directory/" "$(volume_root)")
+  root=$(volume_root)
+  own_kib=$(files_kib "$directory/" -maxdepth 1 \( -name 'kvd-*.db' -o -name untested.db \))
+  other_kib=$(files_kib "$root" -xdev \( -name trial -o -name trial.restoring \) -prune -o ! -name 'kvd-*.db*' ! -name 'untested.db*')
   used_kib=$(df -Pk "$directory/" | awk 'NR == 2 { print $3 }')
-  [ "$own_kib" -ge $(((used_kib - all_kib) * 9)) ]
+  # Up to 10% of the used space may be the file system's metadata. Beyond that, it is files that cannot be listed.
+  [ "$own_kib" -ge $((other_kib * 9)) ] && [ "$(files_kib "$root" -xdev)" -ge $((used_kib * 9 / 10)) ]
 }
 
-# Prints the total size of the snapshots down to depth $1 of the given directories. Counts each inode once.
-snapshots_kib() {
-  depth=$1
-  shift
-  find "$@" -xdev -maxdepth "$depth" -type f \( -name 'kvd-*.db' -o -name untested.db \) -exec ls -iks {} + 2>/dev/null |
-    awk '!seen[$1]++ { sum += $2 } END { printf "%.0f\n", sum }'
+# Prints the total size of the files that these arguments of find select. Counts each inode once.
+files_kib() {
+  find "$@" -type f -exec ls -iks {} + 2>/dev/null | awk '!seen[$1]++ { sum += $2 } END { printf "%.0f\n", sum }'
 }
 
 # Does not use the mount point that df prints, because systemd bind-mounts the directory itself.

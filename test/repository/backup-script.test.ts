@@ -6,7 +6,7 @@ import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { linkSync, mkdirSync, mkdtempSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -190,9 +190,27 @@ describe('backup.sh', needs('date'), () => {
     test("does not let a large cluster's snapshots hide other files", () => {
       addSnapshots([1, 2, 3, 4, 5]);
       addSnapshots([6, 7, 8, 9, 10], { directory: join(volume, 'west') });
-      const { status } = backUp({ COPIES: '10', OTHER_KIB: '1024' });
+      writeFileSync(join(volume, 'log'), randomBytes(2 ** 20));
+      const { status } = backUp({ COPIES: '11' });
       expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'untested.db']]);
     });
+
+    test("does not mistake a shared volume's metadata for other files", () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      addSnapshots([6, 7, 8, 9, 10], { directory: join(volume, 'west') });
+      expect([backUp({ COPIES: '10', OTHER_KIB: '1024' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
+    });
+
+    test.each(['untested.db.part', 'trial/db', 'trial.restoring/db'])(
+      "counts another cluster's %s as a backup",
+      (name) => {
+        addSnapshots([1, 2, 3, 4, 5]);
+        const path = join(volume, 'west', name);
+        mkdirSync(dirname(path), { recursive: true });
+        writeFileSync(path, randomBytes(2 ** 20));
+        expect([backUp({ COPIES: '6' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
+      },
+    );
 
     test('deletes no unexpired snapshot if other files in its own directory have filled it', () => {
       addSnapshots([1, 2, 3, 4, 5]);
