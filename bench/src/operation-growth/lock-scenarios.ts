@@ -6,6 +6,8 @@ import { burst, countdown, fill, repeat, type Scenario, sample, type Trial } fro
 
 /** Long enough that no lease is renewed during a trial. */
 const ttl = 600;
+/** Like etcd, a member rejects writes while more than 5,000 committed entries are unapplied. */
+const campaignBatchSize = 1_000;
 
 export const lockScenarios: readonly Scenario[] = [
   {
@@ -47,9 +49,12 @@ export const lockScenarios: readonly Scenario[] = [
     size: 1_000,
     async run(trial) {
       const elections = (await openSessions(trial)).map((session) => new Election(session, 'lock'));
-      // Closing the client ends the campaigns.
-      for (const election of elections) election.campaign('candidate').catch(() => {});
-      await untilQueued(trial.client, trial.size);
+      for (let first = 0; first < trial.size; first += campaignBatchSize) {
+        const batch = elections.slice(first, first + campaignBatchSize);
+        // Closing the client ends the campaigns. An earlier failure fails the trial.
+        const campaigns = Promise.all(batch.map((election) => election.campaign('candidate')));
+        await Promise.race([campaigns, untilQueued(trial.client, first + batch.length)]);
+      }
       await sleep(1_000);
       await sample(trial, () => elections[0]!.leader());
     },
