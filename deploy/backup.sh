@@ -108,8 +108,8 @@ free_space() {
   done
 }
 
-# Succeeds if this directory's snapshots take 9 times the space of the files that belong to no cluster's backups.
-# Otherwise, those files would take what is freed.
+# Succeeds if this directory's snapshots take at least 9 times as much space as the files that are not part of any cluster's
+# nightly backups, and at least 90% of the used space can be listed. Otherwise, other files would take what is freed.
 fills_volume() {
   root=$(volume_root)
   own_kib=$(files_kib "$directory/" -maxdepth 1 \( -name 'kvd-*.db' -o -name untested.db \))
@@ -124,7 +124,8 @@ files_kib() {
   find "$@" -type f -exec ls -iks {} + 2>/dev/null | awk '!seen[$1]++ { sum += $2 } END { printf "%.0f\n", sum }'
 }
 
-# Does not use the mount point that df prints, because systemd bind-mounts the directory itself.
+# Prints the highest directory that contains the backups and is on their volume.
+# The mount point that df prints is not enough, because the directory itself can be a bind mount.
 volume_root() {
   root=$(cd "$directory" >/dev/null && pwd -P) || return
   while [ "$root" != / ] && [ "$(volume_of "$root/..")" = "$(volume_of "$root")" ]; do root=$(dirname "$root"); done
