@@ -66,7 +66,7 @@ test.for([{}, { shared: true, thread: true }])(
       const acknowledged = [];
       let count = 0;
       // Resolves once a write has met the full disk, which no measurement has announced.
-      const fill = async () => {
+      const fill = async (attempts = 20) => {
         const key = () => 'doc/' + count++;
         const put = (name) => db.text.put(name, 'x'.repeat(100_000)).then(() => void acknowledged.push(name));
         while (!(await put(key()).then(() => true, () => false))) await sleep(20);
@@ -77,8 +77,14 @@ test.for([{}, { shared: true, thread: true }])(
             break;
           }
         }
-        for (let error; !/resume automatically/.test(error?.message); await sleep(20))
+        let error;
+        for (; error === undefined; await sleep(20))
           error = await Promise.race([put(key()).catch((reason) => reason), sleep(200)]);
+        if (/resume automatically/.test(error.message)) return;
+        if (attempts === 1) throw error;
+        // A measurement saw the full disk first, so no further write would reach it.
+        fs.rmSync(other);
+        await fill(attempts - 1);
       };
       await fill();
       const { code } = await db.text.put('key', 'value').catch((error) => error);
