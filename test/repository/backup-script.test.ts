@@ -201,16 +201,20 @@ describe('backup.sh', needs('date'), () => {
       expect([backUp({ COPIES: '10', OTHER_KIB: '1024' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
     });
 
-    test.each(['untested.db.part', 'trial/db', 'trial.restoring/db'])(
-      "counts another cluster's %s as a backup",
-      (name) => {
-        addSnapshots([1, 2, 3, 4, 5]);
-        const path = join(volume, 'west', name);
-        mkdirSync(dirname(path), { recursive: true });
-        writeFileSync(path, randomBytes(2 ** 20));
-        expect([backUp({ COPIES: '6' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
-      },
-    );
+    test.each([
+      'untested.db.part',
+      'trial/db',
+      'trial.restoring/db',
+      '0001-0000000000000002-20270104T030000Z.db',
+      '0001-0000000000000003-20270104T030000Z.changes',
+      'full.part',
+    ])('counts %s in another directory as a backup', (name) => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      const path = join(volume, 'west', name);
+      mkdirSync(dirname(path), { recursive: true });
+      writeFileSync(path, randomBytes(2 ** 20));
+      expect([backUp({ COPIES: '6' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'new']]);
+    });
 
     test('deletes no unexpired snapshot if other files in its own directory have filled it', () => {
       addSnapshots([1, 2, 3, 4, 5]);
