@@ -12,7 +12,7 @@ import {
 } from '@quorate/client/internal';
 import { storedError } from '../shared/stored-error.ts';
 import { backoffMsOf } from './backoff.ts';
-import { type Claim, storedJobOf } from './claim.ts';
+import { type Claim, type ClaimEnd, storedJobOf } from './claim.ts';
 import { ClaimUpdates } from './claim-updates.ts';
 import { JobCanceledError, UnrecoverableError } from './errors.ts';
 import { warnOfFailure } from './failure-warnings.ts';
@@ -29,6 +29,18 @@ type Outcome =
   | { readonly kind: 'failed'; readonly error: unknown }
   /** Requeues the job without using up an attempt. */
   | { readonly kind: 'released'; readonly delayMs?: number };
+
+type Unfinished = Exclude<Outcome, { kind: 'completed' }>;
+
+/** An attempt whose outcome is yet to be recorded. */
+interface EndedAttempt<Data> {
+  readonly session: WorkerSession<Data>;
+  readonly claim: Claim<Data>;
+  readonly job: Job<Data>;
+  readonly requests: Requests<Data>;
+  /** The wall-clock time at which the attempt ended. */
+  readonly atMs: number;
+}
 
 /** One call of the handler. */
 interface Attempt<Data> {
@@ -217,49 +229,40 @@ export class Executor<Data> {
     const { updates } = requests;
     const claim = updates === undefined ? claimed : await updates.settled();
     if (updates !== undefined && requests.finish !== undefined) await updates.deleteProgress();
-    const { store } = this.#context;
-    const endedMs = this.#context.db.clock.wallMs();
-    const wasCompleted = async (): Promise<boolean> => (await store.findEnd(claim, session.done)) === 'completed';
+    const ended = { session, claim, job, requests, atMs: this.#context.db.clock.wallMs() };
     // After a write of the worker, a missing record may no longer show that the handler committed.
     // An interrupted worker skips this check, because it has only a moment to requeue its jobs.
-    const earlyEnd = requests.finish && !this.#isInterrupted ? await store.findEnd(claim, session.done) : undefined;
-    if (earlyEnd === 'completed') {
-      this.#reportCommitted(job, outcome, requests.finish!.value);
-      return undefined;
-    }
-    if (outcome.kind === 'completed') {
-      const completion = this.#completionOf(session, requests, outcome.value);
-      const result = await finishJob(this.#context, claim, outcome.value, completion);
-      const isOwnWrite = result === 'unknown' && earlyEnd === 'unchanged';
-      if (result === 'finished') this.#reportCompleted(job, outcome.value);
-      else if ((requests.finish || result === 'unknown') && (await wasCompleted()))
-        this.#reportCompleted(job, isOwnWrite ? outcome.value : (requests.finish ?? outcome).value);
-      return undefined;
-    }
-    if (
-      outcome.kind === 'released' &&
-      outcome.delayMs !== undefined &&
-      !job.signal.aborted &&
-      hasUnstoredData(job, claim)
-    )
+    const earlyEnd = requests.finish && !this.#isInterrupted ? await this.#findEnd(ended) : undefined;
+    if (earlyEnd === 'completed') this.#reportCommitted(job, outcome, requests.finish!.value);
+    else if (outcome.kind === 'completed') await this.#complete(ended, outcome.value, earlyEnd === 'unchanged');
+    else return this.#requeue(ended, outcome);
+    return undefined;
+  }
+
+  #findEnd({ claim, session }: EndedAttempt<Data>): Promise<ClaimEnd['kind']> {
+    return this.#context.store.findEnd(claim, session.done);
+  }
+
+  /** `wasUnchanged` is true if the handler is known not to have committed its job. */
+  async #complete(ended: EndedAttempt<Data>, value: unknown, wasUnchanged: boolean): Promise<void> {
+    const { session, claim, job, requests } = ended;
+    const result = await finishJob(this.#context, claim, value, this.#completionOf(session, requests, value));
+    const isOwnWrite = result === 'unknown' && wasUnchanged;
+    if (result === 'finished') this.#reportCompleted(job, value);
+    else if ((requests.finish || result === 'unknown') && (await this.#findEnd(ended)) === 'completed')
+      this.#reportCompleted(job, isOwnWrite ? value : (requests.finish ?? { value }).value);
+  }
+
+  /** Records a failure or a release. If the store stays full, returns a claim, with a slot, to run the job again here. */
+  async #requeue(ended: EndedAttempt<Data>, outcome: Unfinished): Promise<Claim<Data> | undefined> {
+    const { session, claim, job } = ended;
+    const isSnoozed = outcome.kind === 'released' && outcome.delayMs !== undefined;
+    if (isSnoozed && !job.signal.aborted && hasUnstoredData(job, claim))
       warnOnce(
         `queue ${this.#context.keys.name}: a handler changed job.data and snoozed, which discards the change; ` +
           'store it with job.updateData',
       );
-    for (let current = outcome; ; ) {
-      try {
-        const isRecorded =
-          current.kind === 'released'
-            ? await store.release(claim, current.delayMs)
-            : (await this.#fail(session, claim, job, current.error, endedMs)) !== 'stale';
-        // The handler's commit may have been in flight.
-        if (!isRecorded && requests.finish && (await wasCompleted()))
-          this.#reportCommitted(job, current, requests.finish.value);
-        return undefined;
-      } catch (error) {
-        if (!isNoSpace(error)) throw error;
-        session.markFull(error);
-      }
+    for (let current = outcome; !(await this.#tryToRecord(ended, current)); ) {
       // A handler that only failed because the store is full keeps its attempts.
       if (current.kind === 'failed' && isNoSpace(current.error)) {
         this.#reportFailed(job, current.error, false);
@@ -271,8 +274,28 @@ export class Executor<Data> {
       if (await session.waitForSpace(this.#closing, delayMs)) continue;
       if (current.kind === 'failed' && !session.done.aborted) this.#reportFailed(job, current.error, false);
       if (await this.#acquireSlot(session)) return { ...claim, stored, data: storedJobOf(claim).data };
-      await store.abandon(claim);
-      return undefined;
+      await this.#context.store.abandon(claim);
+      break;
+    }
+    return undefined;
+  }
+
+  /** Writes a failure or a release once. Returns false if the store is full. */
+  async #tryToRecord(ended: EndedAttempt<Data>, outcome: Unfinished): Promise<boolean> {
+    const { session, claim, job, requests, atMs } = ended;
+    try {
+      const isRecorded =
+        outcome.kind === 'released'
+          ? await this.#context.store.release(claim, outcome.delayMs)
+          : (await this.#fail(session, claim, job, outcome.error, atMs)) !== 'stale';
+      // The handler's commit may have been in flight.
+      if (!isRecorded && requests.finish && (await this.#findEnd(ended)) === 'completed')
+        this.#reportCommitted(job, outcome, requests.finish.value);
+      return true;
+    } catch (error) {
+      if (!isNoSpace(error)) throw error;
+      session.markFull(error);
+      return false;
     }
   }
 
