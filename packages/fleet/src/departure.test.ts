@@ -22,6 +22,27 @@ test.for([
   expect(finished).toEqual(givesUp ? ['leaveIfSpare'] : []);
 });
 
+test('does not leave on a response to a report that was not sent as a leaving voter', async () => {
+  const departure = new Departure(new ManualClock(), () => true);
+  const finished: string[] = [];
+  departure.begin();
+  for (const mode of ['leaveIfSpare', 'awaitSafeExit'] as const)
+    void departure.finished(mode).then(() => finished.push(mode));
+  const response = PeerSeatResponse.create({
+    status: FleetStatusResponse.create(),
+    hasAllReports: true,
+    mayExit: true,
+  });
+
+  departure.update(response, false);
+  await new Promise(setImmediate);
+  expect(finished).toEqual([]);
+
+  departure.update(response, true);
+  await new Promise(setImmediate);
+  expect(finished).toEqual(['leaveIfSpare', 'awaitSafeExit']);
+});
+
 type Voter = 'up' | 'down' | 'leaving';
 
 /** A leaving voter whose caller waits until it may exit. */

@@ -45,6 +45,12 @@ test('remembers a fault that occurs while a released member stops', () => {
   expect(next(confirm(started(), [2n, 3n]), { type: 'faulted', fault }).phase).toMatchObject({ fault });
 });
 
+test('remembers a fault that occurs before the member has finished starting', () => {
+  const retiring = next(initialState, { type: 'faulted', fault });
+  const member = { identity } as SeatedMember;
+  expect(next(retiring, { type: 'started', own, member, seat }).phase).toEqual({ at: 'retiring', fault });
+});
+
 test('a learner that restarts while it replays the log remembers the cluster that seated it', () => {
   const recorded = { ...seat, epoch: 50, members: membersOf([1n, 3n]) };
   const replaying = PeerSeatResponse.create({ members: membersOf([2n, 3n, 4n]) });

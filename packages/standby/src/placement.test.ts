@@ -74,6 +74,16 @@ describe('placement validation', () => {
     expect(placementProblem('web', new Map(Object.entries(groups)))).toContain(problem);
   });
 
+  test('reports a dependency cycle only for the groups that are part of it', () => {
+    const groups = new Map([
+      ['web', group({ after: ['db'] })],
+      ['db', group({ after: ['disk'] })],
+      ['disk', group({ after: ['db'] })],
+    ]);
+    expect(placementProblem('web', groups)).toBeUndefined();
+    expect(placementProblem('db', groups)).toBe('dependency cycle: db, disk, db');
+  });
+
   test('accepts satisfiable constraints', () => {
     const groups = {
       web: group({ colocation: ['db'], after: ['disk'], antiAffinity: ['log'] }),
