@@ -62,7 +62,11 @@ export class JobStore<Data> {
   readonly #signal: AbortSignal;
   readonly #batcher: TxnBatcher;
   readonly #storesAddedTime: boolean;
-  /** The guards of the claims whose job a write with an unknown outcome may have requeued, now or later. */
+  /**
+   * The claims, identified by their guards, for which a write that requeues the job has an unknown
+   * outcome. For example, a `release` that timed out may have committed, or may still commit. Another
+   * worker can then complete the job, so a deleted record does not prove that this claim completed it.
+   */
   readonly #mayBeRequeued = new WeakSet<Compare>();
   #claimCount = 0;
 
