@@ -1,4 +1,5 @@
-import { beforeEach, describe, expect, test } from 'vitest';
+import fc from 'fast-check';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import type { Found } from './entry.ts';
 import { LocalCopies } from './local-copies.ts';
 
@@ -67,4 +68,45 @@ describe('local copies', () => {
     await copies.fill('b', async () => found(5, 5_000));
     expect([revisionOf('a'), revisionOf('b')]).toEqual([4, undefined]);
   });
+
+  test('does not reinsert a key on a hit, which is slow in a large Map', async () => {
+    for (const key of ['hot', 'other']) await copies.fill(key, async () => found(4));
+    const set = vi.spyOn(Map.prototype, 'set');
+    const revision = revisionOf('hot');
+    const insertedKeys = set.mock.calls.map(([key]) => key);
+    set.mockRestore();
+    expect(revision).toBe(4);
+    expect(insertedKeys).not.toContain('hot');
+  });
+});
+
+test('evicts the least recently used copies after any sequence of operations', async () => {
+  const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
+  const operation = fc.record({
+    kind: fc.constantFrom('fill', 'fill', 'fill', 'use', 'use', 'change', 'delete', 'expire', 'clear'),
+    key: fc.constantFrom(...keys),
+  });
+  await fc.assert(
+    fc.asyncProperty(fc.array(operation, { maxLength: 60, size: 'max' }), async (operations) => {
+      // Three copies fit.
+      const copies = new LocalCopies<number>(4_000);
+      copies.begin();
+      /** Ordered from least to most recently used. */
+      let expected: string[] = [];
+      for (const [index, { kind, key }] of operations.entries()) {
+        const copy = found(index + 1, 1_000);
+        const wasKept = expected.includes(key);
+        if (kind === 'fill') await copies.fill(key, async () => copy);
+        else if (kind === 'use') expect(copies.use(key, () => true) !== undefined).toBe(wasKept);
+        else if (kind === 'expire') copies.use(key, () => false);
+        else if (kind === 'clear') copies.clear();
+        else copies.change(key, copy.revision, () => (kind === 'change' ? copy : undefined));
+
+        const isKept = kind === 'fill' || (wasKept && (kind === 'use' || kind === 'change'));
+        expected = kind === 'clear' ? [] : expected.filter((other) => other !== key);
+        if (isKept) expected = [...expected, key].slice(-3);
+      }
+      expect(keys.filter((key) => copies.use(key, () => true))).toEqual(expected.toSorted());
+    }),
+  );
 });
