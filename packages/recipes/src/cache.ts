@@ -170,7 +170,10 @@ export class Cache<Value = unknown> {
     return (await within(this.#db, { timeoutMs, signal }, (limit) => unlessAborted(loading, limit))).entry.value;
   }
 
-  /** Stores a value, replacing the current one. */
+  /**
+   * Stores a value, replacing the current one. Await it before you delete the key: otherwise the
+   * `delete` can overtake it, and the value remains until it expires.
+   */
   set(key: CacheKey, value: Value, options?: CacheSetOptions): Promise<void>;
   async set(cacheKey: CacheKey, value: Value, options: CacheSetOptions = {}, ...extra: unknown[]): Promise<void> {
     checkArgumentCount('set(key, value, options)', extra);
