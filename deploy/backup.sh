@@ -108,16 +108,17 @@ free_space() {
   done
 }
 
-# Succeeds if this directory's snapshots take at least 9 times as much space as the files that are not part of any cluster's
-# nightly or continuous backups, and at least 90% of the used space can be listed. Otherwise, other files would take what is freed.
+# Succeeds if this directory's nightly snapshots take at least 9 times as much space as the files that are neither its manual snapshots nor
+# part of any cluster's nightly or continuous backups, and at least 90% of the used space can be listed. Otherwise, other files would take what is freed.
 fills_volume() {
   root=$(volume_root)
   own_kib=$(files_kib "$directory/" -maxdepth 1 \( -name 'kvd-*.db' -o -name untested.db \))
+  manual_kib=$(files_kib "$directory/" -maxdepth 1 -name '*.db' ! -name 'kvd-*.db' ! -name 'untested.db*' ! -name '[0-9]*T*Z.db')
   other_kib=$(files_kib "$root" -xdev \( -name trial -o -name trial.restoring \) -prune -o \
     ! -name 'kvd-*.db*' ! -name 'untested.db*' ! -name '[0-9]*T*Z.db' ! -name '[0-9]*T*Z.changes' ! -name full.part)
   used_kib=$(df -Pk "$directory/" | awk 'NR == 2 { print $3 }')
   # Up to 10% of the used space may be the file system's metadata. Beyond that, it is files that cannot be listed.
-  [ "$own_kib" -ge $((other_kib * 9)) ] && [ "$(files_kib "$root" -xdev)" -ge $((used_kib * 9 / 10)) ]
+  [ "$own_kib" -ge $(((other_kib - manual_kib) * 9)) ] && [ "$(files_kib "$root" -xdev)" -ge $((used_kib * 9 / 10)) ]
 }
 
 # Prints the total size of the files that these arguments of find select. Counts each inode once.

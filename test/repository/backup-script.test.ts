@@ -223,6 +223,24 @@ describe('backup.sh', needs('date'), () => {
       expect([status, files()]).toEqual([1, ['1d', '2d', '3d', '4d', '5d', 'log', 'untested.db']]);
     });
 
+    test.each(['', '/'])('rotates alongside a manual snapshot, and keeps it, in DIRECTORY%s', (suffix) => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      writeFileSync(join(backups, 'before-upgrade.db'), randomBytes(2 ** 20));
+      utimesSync(join(backups, 'before-upgrade.db'), 0, 0);
+      backups += suffix;
+      expect([backUp({ COPIES: '6' }).status, files()]).toEqual([0, ['1d', '2d', '3d', 'before-upgrade.db', 'new']]);
+    });
+
+    test.each(['log', '../app.db', 'app/app.db'])('does not let manual snapshots hide %s', (name) => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      mkdirSync(dirname(join(backups, name)), { recursive: true });
+      for (const file of [name, 'a.db', 'b.db', 'c.db', 'd.db', 'e.db'])
+        writeFileSync(join(backups, file), randomBytes(2 ** 20));
+      const { status, stderr } = backUp({ COPIES: '11' });
+      expect([status, files().filter((file) => /^\dd$/.test(file))]).toEqual([1, ['1d', '2d', '3d', '4d', '5d']]);
+      expect(stderr).toMatch(/other files have filled the volume/);
+    });
+
     test('counts a snapshot with two hard links once', () => {
       addSnapshots([1, 2, 3, 4, 5]);
       linkSync(join(backups, 'kvd-1d.db'), join(volume, 'kvd-weekly.db'));
