@@ -22,7 +22,10 @@ export interface Turn {
   end(): void;
 }
 
-/** A client's per-key queues of conflicting transactions. */
+/**
+ * A client's per-key queues of conflicting transactions. Older copies of quorate call this class and
+ * the objects that it returns, so their methods must stay compatible. See docs/internals/loading.md.
+ */
 export class ConflictQueues {
   /** For each key with a queue, resolves when its last transaction has finished. */
   readonly #queues: Map<Key, Promise<void>>;
@@ -49,8 +52,8 @@ export class ConflictQueues {
     return this.#guard.begin(client, this.#prefix + key);
   }
 
-  /** Starts a transaction that is protected likewise. */
-  guardTransaction(client: ClaimClient, limits: Limits): GuardedTransaction {
+  /** Starts a transaction that is protected likewise. The `atomically` of 0.15.0 passes no limits. */
+  guardTransaction(client: ClaimClient, limits: Limits = {}): GuardedTransaction {
     return new GuardedTransaction(this.#guard, client, this.#prefix, limits);
   }
 
