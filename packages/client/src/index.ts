@@ -65,6 +65,7 @@ export type {
 } from './values/atomic.ts';
 export { type AtomicOptions, atomically } from './values/atomically.ts';
 export type { Isolation } from './values/attempt.ts';
+export { ConditionFailedError } from './values/included.ts';
 export { LiveMap, type LiveMapOptions, type MapChange } from './values/live-map.ts';
 export type { StandardSchema } from './values/standard-schema.ts';
 export { InvalidValueError, type ValueCodec } from './values/value-codec.ts';

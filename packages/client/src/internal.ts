@@ -37,6 +37,7 @@ export { randomFraction, replaceSystem, type System, system, systemClock, system
 export { checkDelay, limitNames, shutdownLimitNames, within } from './common/time-limits.ts';
 export { type TraceChannel, trace, traceSync } from './common/tracing.ts';
 export { spanOf } from './kv/key-span.ts';
+export { scopedCondition, scopedOps } from './kv/op-scopes.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './kv/ranges.ts';
 export { interceptTxnsWith, type TxnInterceptor } from './kv/txn-interceptors.ts';
 export { lingerMs } from './locks/lock-lease.ts';

@@ -69,6 +69,10 @@ export function spanThrough({ key, rangeEnd }: KeySpan, last: Buffer, reverse: b
   return reverse ? { key: last, rangeEnd } : { key, rangeEnd: successorOf(last) };
 }
 
+export function singleKeySpan(key: Buffer): KeySpan {
+  return { key, rangeEnd: successorOf(key) };
+}
+
 export function spanHas(span: KeySpan, key: Buffer): boolean {
   return key.compare(span.key) >= 0 && isBelowEnd(span, key);
 }

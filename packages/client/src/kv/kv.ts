@@ -11,7 +11,9 @@ import {
 import { invoke, type ResponseWithHeader } from '../calls/api.ts';
 import { type CallOptions, parseCallOptions, parseOperation, resolveCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
+import type { Scope } from '../calls/caller-access.ts';
 import { ConflictQueues } from '../calls/conflict-queues.ts';
+import { scopeOf } from '../calls/prefixing-caller.ts';
 import { type Bytes, copyBytes } from '../common/bytes.ts';
 import { checkArgumentCount, checkNumber, requestOf, toInt64 } from '../common/check-options.ts';
 import { closeWhenDropped } from '../common/dropped-iterators.ts';
@@ -53,12 +55,15 @@ export class Kv {
   readonly turns: ConflictQueues;
   /** @internal See `Caller.storeReplacedAtMs` and `Caller.dialCount`. An application's wrapper or mock may lack it. */
   readonly storeReplacement?: { readonly atMs: number; readonly dialCount: number };
+  /** @internal Identifies the handle and its namespace. An application's wrapper or mock may lack it. */
+  readonly scope?: () => Scope;
   readonly #caller: Caller;
 
   /** @internal */
   constructor(caller: Caller) {
     this.#caller = caller;
     this.turns = caller.turns ?? new ConflictQueues();
+    this.scope = () => scopeOf(caller);
     this.storeReplacement = {
       get atMs() {
         return caller.storeReplacedAtMs ?? 0;

@@ -17,7 +17,7 @@ import { type Limits, withDefaultTimeout, within } from '../common/time-limits.t
 import { compare, op } from '../kv/txn.ts';
 import type { WatchOptions } from '../watches/watch.ts';
 import { Predecessors } from './lock-predecessors.ts';
-import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
+import { isHeld, ownerCondition, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 
 /** The current leader of an election, as reported by {@link Election.observe}. */
@@ -130,7 +130,7 @@ export class Election {
    */
   isOwner(): Compare {
     if (this.#position === undefined) throw withStack(new KvError('electionNotLeader'));
-    return isHeld(this.#position);
+    return ownerCondition(this.#session.space, this.#position);
   }
 
   /**

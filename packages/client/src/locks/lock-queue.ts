@@ -11,8 +11,10 @@ import { isUnavailable } from '../calls/call-retry.ts';
 import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isRejection } from '../common/error-kinds.ts';
+import { scopedCondition } from '../kv/op-scopes.ts';
 import type { GetOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
+import type { Space } from '../space/space.ts';
 import { type Contender, Session } from './session.ts';
 import { StrayKeys } from './stray-keys.ts';
 
@@ -231,4 +233,9 @@ export function withoutTimeout(signal: AbortSignal | undefined): CallOptions {
 /** Returns a comparison that is true while the position is held. */
 export function isHeld({ key, revision }: QueuePosition): Compare {
   return compare.createRevision(key, '=', revision);
+}
+
+/** Like {@link isHeld}, for an application, which may pass it to a transaction in another namespace. */
+export function ownerCondition(space: Space, position: QueuePosition): Compare {
+  return scopedCondition(space, isHeld(position));
 }

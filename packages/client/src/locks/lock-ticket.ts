@@ -198,6 +198,10 @@ export class Ticket implements LeaseUser {
     lease.join(this);
   }
 
+  get space(): Space {
+    return this.#locks.space;
+  }
+
   /** Aborted when the lock is lost or released. Created on first use, because it is expensive. */
   get signal(): AbortSignal {
     this.#controller ??= new AbortController();

@@ -7,7 +7,7 @@ import { deadlineError } from '../common/errors.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import { traceLock } from '../common/tracing.ts';
 import { Predecessors } from './lock-predecessors.ts';
-import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
+import { ownerCondition, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 
 /**
@@ -127,7 +127,7 @@ export class Mutex {
    * not acquired the lock, or has released it.
    */
   isOwner(): Compare {
-    return isHeld(this.#positionOrThrow());
+    return ownerCondition(this.#session.space, this.#positionOrThrow());
   }
 
   async #acquireOrWithdraw<T>(limits: Limits, body: (signal: AbortSignal) => Promise<T>): Promise<T> {

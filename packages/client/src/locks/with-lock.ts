@@ -8,7 +8,7 @@ import { deadlineError } from '../common/errors.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import { traceLock } from '../common/tracing.ts';
 import type { Space } from '../space/space.ts';
-import { isHeld } from './lock-queue.ts';
+import { ownerCondition } from './lock-queue.ts';
 import { Locks, type Ticket } from './lock-ticket.ts';
 import { notAcquired } from './mutex.ts';
 
@@ -39,8 +39,8 @@ export interface HeldLock {
   // biome-ignore lint/suspicious/noExplicitAny: no other optional type can be read as a number.
   readonly token?: any;
   /**
-   * Returns a transaction comparison that holds while the lock is held: `txn({ compare:
-   * [lock.isOwner()], … })`.
+   * Returns a condition that holds while the lock is held, for `include({ compare: [lock.isOwner()] })`
+   * in `atomically`, or for `kv.txn`.
    */
   isOwner(): Compare;
 }
@@ -196,7 +196,7 @@ class CallbackLock implements AcquiredLock {
     Object.defineProperty(this, 'signal', CallbackLock.#signal);
     this.token = position.revision;
     // V8 would allocate a closure in the old generation, because it is assigned to a property.
-    this.isOwner = isHeld.bind(undefined, position);
+    this.isOwner = ownerCondition.bind(undefined, ticket.space, position);
   }
 }
 

@@ -30,7 +30,7 @@ export interface AtomicOptions extends Limits {
   readonly prefetch?: readonly Bytes[];
   /**
    * With `always`, a commit whose outcome is unknown is retried. If it had succeeded, the retry
-   * conflicts and the callback runs again on its own result. With the default, `safe`, such a
+   * conflicts and the callback runs again on its own result, or an included condition fails. With the default, `safe`, such a
    * commit rejects with RpcError.
    */
   readonly retry?: RetryMode;

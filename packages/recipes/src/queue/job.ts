@@ -47,14 +47,14 @@ export interface Job<Data> {
    */
   readonly signal: AbortSignal;
   /**
-   * Returns a comparison that holds while this attempt owns the job:
-   * `txn({ compare: [job.isOwner()], … })`.
+   * Returns a condition that holds while this attempt owns the job, for
+   * `include({ compare: [job.isOwner()] })` in `atomically`, or for `kv.txn`.
    */
   isOwner(): Compare;
   /**
    * Returns the operations that complete the job, so that its effect and its completion commit
    * atomically. `result` takes the place of the handler's return value. Guard them with `isOwner`:
-   * `txn({ compare: [job.isOwner()], success: [op.put(…), ...job.finishOps()] })`.
+   * `include({ compare: [job.isOwner()], ops: job.finishOps() })`.
    *
    * If completed jobs are kept, the operations include the record, with a copy of the data.
    */
