@@ -37,7 +37,6 @@ export { randomFraction, replaceSystem, type System, system, systemClock, system
 export { checkDelay, limitNames, shutdownLimitNames, within } from './common/time-limits.ts';
 export { type TraceChannel, trace, traceSync } from './common/tracing.ts';
 export { spanOf } from './kv/key-span.ts';
-export { scopedCondition, scopedOps } from './kv/op-scopes.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './kv/ranges.ts';
 export { interceptTxnsWith, type TxnInterceptor } from './kv/txn-interceptors.ts';
 export { lingerMs } from './locks/lock-lease.ts';
@@ -47,6 +46,7 @@ export type { Contender } from './locks/session.ts';
 export { cleanupWaitMs } from './locks/with-lock.ts';
 export { KeyServices, Services } from './services.ts';
 export { type KeyCopy, LiveRange } from './space/live-range.ts';
+export { scopedCondition, scopedOps } from './space/op-scopes.ts';
 export { defaultPageKeys, pagesOf } from './space/pages.ts';
 export { isCompacted, type RangeConsumer, RangeFollower, syncPollMs } from './space/range-follower.ts';
 export { type BatchedTxnResult, TxnBatcher } from './space/txn-batcher.ts';

@@ -2,12 +2,12 @@
 import { KvError } from '@quorate/proto';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { replaceSystem, system } from '../common/system.ts';
-import { scopedOps } from '../kv/op-scopes.ts';
 import { compare, op } from '../kv/txn.ts';
 import { Election } from '../locks/election.ts';
 import { Mutex } from '../locks/mutex.ts';
 import { Session } from '../locks/session.ts';
 import type { Namespace } from '../services.ts';
+import { scopedOps } from '../space/op-scopes.ts';
 import type { Space } from '../space/space.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import type { AtomicTransaction } from './atomic.ts';

@@ -10,8 +10,8 @@ import { quoteKey } from '../common/bytes.ts';
 import { requestOf } from '../common/check-options.ts';
 import { warnOnce } from '../common/listener.ts';
 import { type KeySpan, singleKeySpan } from '../kv/key-span.ts';
-import { requestIn, scopeOfMessage } from '../kv/op-scopes.ts';
 import { op } from '../kv/txn.ts';
+import { requestIn, scopeOfMessage } from '../space/op-scopes.ts';
 import type { SortedKeys } from './sorted-keys.ts';
 
 /**

@@ -4,7 +4,7 @@
  */
 import type { Compare, RequestOp } from '@quorate/proto';
 import type { Scope } from '../calls/caller-access.ts';
-import type { Space } from '../space/space.ts';
+import type { Space } from './space.ts';
 
 /** Other copies of this library read it too. It is not enumerable, so that it does not affect equality. */
 const scopeKey = Symbol.for('quorate.scope');
