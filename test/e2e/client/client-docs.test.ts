@@ -34,8 +34,8 @@ function examplesOf(page: string, languages = 'js'): [Example, ...Example[]] {
 const [embeddedSetup, ...keyValue] = examplesOf('client.md', 'js|ts');
 const connecting = keyValue.find(({ name }) => name === 'Connecting')!;
 const others = keyValue.filter((example) => example !== connecting);
-const recipes = ['queue.md', 'scheduler.md', 'locks.md', 'pubsub.md', 'recipes.md'].flatMap((page) =>
-  examplesOf(page).map(({ name, code }) => ({ name: `${page}: ${name}`, code })),
+const recipes = ['queue.md', 'scheduler.md', 'locks.md', 'pubsub.md', 'recipes.md', 'job-patterns.md'].flatMap((page) =>
+  examplesOf(page, 'js|ts').map(({ name, code }) => ({ name: `${page}: ${name}`, code })),
 );
 const [opening] = examplesOf('embedding.md');
 const modeling = examplesOf('data-modeling.md', 'js|ts');
