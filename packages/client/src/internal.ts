@@ -1,5 +1,6 @@
 /** Client internals for the other packages in this repository. Not part of the public API. */
 
+export { emitQuorateWarning } from '@quorate/base/node';
 export { receiveSnapshot, type SavedSnapshot, SnapshotExistsError, saveSnapshot } from './admin/snapshot-file.ts';
 export { decodeResponse } from './calls/call.ts';
 export { callNames, parseCallOptions } from './calls/call-options.ts';

@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { ownVersion } from '@quorate/base';
+import { ignoreStderrErrorsBriefly } from '@quorate/base/node';
 import { systemClock } from '@quorate/client/internal';
 import { processIo, readHidden } from './process.ts';
 import { run } from './run.ts';
@@ -39,6 +40,8 @@ export async function main(): Promise<void> {
     },
     stdout: process.stdout,
     get stderr() {
+      // A warning that cannot be printed must not end a command such as `backup run`.
+      ignoreStderrErrorsBriefly();
       return process.stderr;
     },
     clock: systemClock,

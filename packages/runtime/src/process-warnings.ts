@@ -2,17 +2,14 @@
  * A logger that emits process warnings, which Node.js prints by default. It is for messages that
  * must be visible even if the application has not configured a logger.
  */
-import { emitWarning } from 'node:process';
 import { escapeOutsideFrames, type LogFields, type Logger, silentLogger } from '@quorate/base';
-
-/** The name of these warnings, for `process.on('warning', …)`. */
-const type = 'QuorateWarning';
+import { emitQuorateWarning } from '@quorate/base/node';
 
 export const warningLogger: Logger = loggerWith({});
 
 function loggerWith(always: LogFields): Logger {
   const warn = (message: string, fields?: LogFields): void =>
-    emitWarning(escapeOutsideFrames(textOf(message, { ...always, ...fields })), type);
+    emitQuorateWarning(escapeOutsideFrames(textOf(message, { ...always, ...fields })));
   return { ...silentLogger, warn, error: warn, with: (fields) => loggerWith({ ...always, ...fields }) };
 }
 

@@ -4,6 +4,7 @@
  */
 import { env, execArgv } from 'node:process';
 import { MessageChannel, receiveMessageOnPort, Worker, type WorkerOptions } from 'node:worker_threads';
+import { ignoreStderrErrorsBriefly } from '@quorate/base/node';
 import { memberYoungGenerationMb } from './process-memory.ts';
 import { Inbox, parentThreadSource, type ThreadPort, type ThreadSetup } from './thread-port.ts';
 
@@ -66,6 +67,8 @@ export function startWorkerThread<Sent, Received>(options: WorkerThreadOptions<R
   port.on('message', inbox.push);
   // Only the worker decides whether the process stays alive.
   port.unref();
+  // Node.js pipes the thread's warnings to this thread's standard error. Other runtimes may have no such stream.
+  worker.stderr?.on('data', ignoreStderrErrorsBriefly);
   worker.on('error', (error: Error) => {
     failure ??= error;
   });

@@ -8,3 +8,4 @@ export { memoryLimitBytes, memoryUse } from './memory-limit.ts';
 export { DirectoryReplacedError, type DirectoryStatus, PinnedDirectory } from './pinned-directory.ts';
 export { readAsync } from './read.ts';
 export { syncOpen, syncPath } from './sync.ts';
+export { emitQuorateWarning, ignoreStderrErrorsBriefly } from './warning.ts';

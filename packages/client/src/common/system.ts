@@ -1,9 +1,9 @@
 /** The system clock, randomness and environment that a client uses by default. */
 import { randomBytes, randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
-import { emitWarning, env, pid } from 'node:process';
+import { env, pid } from 'node:process';
 import { type Clock, escapeOutsideFrames, type Random } from '@quorate/base';
-import { nodeClock } from '@quorate/base/node';
+import { emitQuorateWarning, nodeClock } from '@quorate/base/node';
 
 /** The system clock. Its timers keep the process alive, because callers await them. */
 export const systemClock: Clock = nodeClock;
@@ -34,7 +34,7 @@ const nodeSystem: System = {
   pid,
   stackOf: (error) => error.stack,
   observesGc: true,
-  warn: (text) => emitWarning(escapeOutsideFrames(text), 'QuorateWarning'),
+  warn: (text) => emitQuorateWarning(escapeOutsideFrames(text)),
   throwUncaught: (error) =>
     nodeClock.soon(() => {
       throw error;

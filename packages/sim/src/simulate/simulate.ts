@@ -1,6 +1,5 @@
 /** `simulate`: runs seeds until one fails, then shrinks its faults and reports its timeline. */
-import { emitWarning } from 'node:process';
-import { checkArgumentCount, warn } from '@quorate/client/internal';
+import { checkArgumentCount, emitQuorateWarning, warn } from '@quorate/client/internal';
 import { formatTimeline } from '../cluster/trace.ts';
 import type { PlannedFault } from '../faults/injector.ts';
 import { shrink } from '../faults/shrink.ts';
@@ -205,7 +204,7 @@ async function explain(settings: Settings, options: RunOptions, first: RunResult
   const faults = faultCount === 0 ? 'without faults' : `with ${faultCount} ${faultCount === 1 ? 'fault' : 'faults'}`;
   const message = `seed ${seed} failed ${faults}: ${textOf(cause)}\n\n${formatTimeline(events, shownEventsMax)}\n\n${advice}`;
   // A test runner that has timed out ignores the rejection. `warn` would put the timeline on one line.
-  if (settings.signal.aborted) emitWarning(`simulate was aborted after ${message}`, 'QuorateWarning');
+  if (settings.signal.aborted) emitQuorateWarning(`simulate was aborted after ${message}`);
   return new SimulationError(message, { seed, timeline: formatTimeline(events), cause });
 }
 
