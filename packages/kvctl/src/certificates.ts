@@ -3,6 +3,7 @@
  * rejected here, because later it would surface only as a connection failure.
  */
 import { createSecureContext } from 'node:tls';
+import { hasCertificate } from '@quorate/rpc/client';
 import { Exit, ExitError } from './exit.ts';
 import { type Io, withoutMark } from './io.ts';
 import { type ByteString, fromBytes, fromText, toBytes, toText } from './text/bytes.ts';
@@ -29,11 +30,6 @@ export function readCertificates(
   }
   if (cert !== '') checkPair(files, pem);
   return pem;
-}
-
-/** Returns whether PEM contents have a certificate block. */
-export function hasCertificate(pem: string): boolean {
-  return /BEGIN (?:\w+ )*CERTIFICATE/.test(pem);
 }
 
 function readPem(path: ByteString, readFile: Io['readFile']): Buffer {

@@ -4,7 +4,8 @@
  */
 import { type FlagValues, flagName } from '@quorate/base';
 import type { ClientOptions, TlsOptions } from '@quorate/client';
-import { hasCertificate, readCertificates } from './certificates.ts';
+import { hasCertificate } from '@quorate/rpc/client';
+import { readCertificates } from './certificates.ts';
 import { type CommandLine, valuesOf } from './command.ts';
 import { Exit, ExitError } from './exit.ts';
 import {
@@ -177,7 +178,7 @@ function tlsOptions(globals: Globals, terminal: Terminal): TlsOptions | undefine
   const isPlain = Object.values(files).every((path) => path === '') && insecureTransport && !skips;
   if (isPlain && domain === '') return undefined;
   const pem = readCertificates(files, terminal.io.readFile);
-  if (pem.ca !== undefined && !hasCertificate(String(pem.ca))) {
+  if (pem.ca !== undefined && !hasCertificate(pem.ca)) {
     terminal.err(`Warning: ${cacert} contains no PEM certificate, so no server certificate can be verified\n`);
   }
   return { ...pem, skipVerify: insecureSkipTlsVerify, ...(domain === '' ? {} : { serverName: domain }) };

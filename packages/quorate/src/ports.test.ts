@@ -1,7 +1,13 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { credentials, makeClientConstructor } from '@grpc/grpc-js';
+import { silentLogger } from '@quorate/base';
+import { freePort } from '@quorate/base/testing';
 import { ServerReflectionRequest, ServerReflectionResponse, services } from '@quorate/proto';
-import { afterEach, describe, expect, test } from 'vitest';
+import { selfSignedFiles } from '@quorate/rpc/tls';
+import { afterEach, describe, expect, onTestFinished, test } from 'vitest';
 import { type OpenOptions, open, type Quorate } from './index.ts';
 
 const opened: Quorate[] = [];
@@ -153,4 +159,27 @@ test.each([
   const rejected = open(options as unknown as OpenOptions);
   await expect(rejected).rejects.toThrow(TypeError);
   await expect(rejected).rejects.toThrow(message);
+});
+
+test.for([true, false])('warns at startup if a CA file has no certificate: %s', async (isEmpty) => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-ports-'));
+  const warnings: string[] = [];
+  const collect = ({ message }: Error): void => void (message.includes('CA file') && warnings.push(message));
+  process.on('warning', collect);
+  onTestFinished(() => {
+    process.off('warning', collect);
+    rmSync(directory, { recursive: true });
+  });
+  const request = { directory, hosts: ['127.0.0.1'], years: 1, wallMs: Date.now(), logger: silentLogger };
+  const { certFile, keyFile } = selfSignedFiles(request);
+  const empty = [join(directory, 'peers.pem'), join(directory, 'clients.pem')];
+  for (const file of empty) writeFileSync(file, '');
+  const [peerTrustedCaFile = certFile, trustedCaFile = certFile] = isEmpty ? empty : [];
+  const members = { a: `https://127.0.0.1:${await freePort()}` };
+  const cluster = { members, peerCertFile: certFile, peerKeyFile: keyFile, peerTrustedCaFile };
+  await opening({ name: 'a', cluster, listenClientUrls: ['https://127.0.0.1:0'], certFile, keyFile, trustedCaFile });
+  await new Promise(setImmediate);
+  const warningOf = (file: string): string =>
+    `the CA file contains no PEM certificate, so no certificate can be verified (file: ${file})`;
+  expect(warnings.sort()).toEqual(isEmpty ? empty.map(warningOf).sort() : []);
 });

@@ -177,6 +177,7 @@ export function makeServer(
   return new MemberServer(config, {
     clock,
     logger,
+    notices: runtime.startNotices,
     meter,
     problems,
     directories,

@@ -1,3 +1,4 @@
+export { warnOfMissingCas } from './ca-file.ts';
 export {
   type CertificateRequest,
   type DistinguishedName,
@@ -18,4 +19,4 @@ export { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.ts';
 export { TlsDialer } from './tls-dialer.ts';
 export { clientTrust, perTrustPeriod } from './trust-anchors.ts';
 export { clientCertificateProblem, serverCertificateProblem } from './unsupported-certificate.ts';
-export { certificatesInFile, intermediatesOf, validityOf } from './x509.ts';
+export { certificatesInFile, hasCertificate, intermediatesOf, validityOf } from './x509.ts';

@@ -12,6 +12,8 @@ export interface FromFilesOptions<T> {
   readonly paths: readonly string[];
   /** Builds the value from the file contents, with undefined for empty paths. May throw. */
   readonly make: (contents: readonly (Buffer | undefined)[]) => T;
+  /** Throws TlsError if changed files must not replace the previous ones, although they would do at startup. */
+  readonly checkChange?: (contents: readonly (Buffer | undefined)[]) => void;
   /** Called once per change if the new files are invalid. */
   readonly onFailure: (error: TlsError) => void;
 }
@@ -34,7 +36,7 @@ export class FileReloader<T> {
     if (stamp === this.#stamp) return this.#value;
     this.#stamp = stamp;
     try {
-      this.#value = this.#make();
+      this.#value = this.#make(this.#options.checkChange);
     } catch (error) {
       if (!(error instanceof TlsError)) throw error;
       this.#options.onFailure(error);
@@ -49,9 +51,11 @@ export class FileReloader<T> {
     return this.#options.paths.map(stampOf).join(', ');
   }
 
-  #make(): T {
+  #make(check?: FromFilesOptions<T>['checkChange']): T {
     try {
-      return this.#options.make(this.#options.paths.map((path) => (path === '' ? undefined : read(path))));
+      const contents = this.#options.paths.map((path) => (path === '' ? undefined : read(path)));
+      check?.(contents);
+      return this.#options.make(contents);
     } catch (error) {
       if (error instanceof TlsError) throw error;
       throw new TlsError(`${this.#options.paths.filter((path) => path !== '').join(', ')}: ${reasonOf(error)}`, {

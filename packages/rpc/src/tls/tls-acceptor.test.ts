@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { type LogFields, type Logger, silentLogger } from '@quorate/base';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { type CertificateRequest, writeCertificate, writeRevocationList } from './certificate.ts';
 import { commonNameOf } from './client-rules.ts';
 import { TlsError, type TlsSettings, tlsDefaults } from './settings.ts';
@@ -227,6 +227,53 @@ test('uses renewed certificates and CAs for the next connection', async () => {
   write('trusted.pem', young.ca);
   expect(await dial(port, { ca: young.ca, ...young.issue('alice') })).toBe('alice by h2');
   await expect(dial(port, { ca: young.ca, ...old.issue('alice') })).rejects.toThrow();
+});
+
+describe('a changed CA file', () => {
+  const derOf = (ca: string): Buffer => new X509Certificate(ca).raw;
+  const corrupt = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n';
+
+  test.each<[string, (ca: string) => string | Buffer]>([
+    ['is empty', () => ''],
+    ['is an error page', () => '<h1>502 Bad Gateway</h1>'],
+    ['is truncated', (ca) => ca.slice(0, 200)],
+    ['starts with a corrupt certificate', (ca) => corrupt + ca],
+    ['has only a key', () => keyPair().privateKey.export({ type: 'pkcs8', format: 'pem' })],
+    ['is in DER', derOf],
+    ['is in UTF-16', (ca) => Buffer.from(`\ufeff${ca}`, 'utf16le')],
+  ])('does not replace the CAs if it %s', async (_, contentOf) => {
+    const { ca, path, issue } = authority();
+    const { port } = await listen({ ...pair('server', issue('server')), trustedCaFile: path });
+    write('ca.pem', contentOf(ca));
+    for (const name of ['alice', 'bob']) expect(await dial(port, { ca, ...issue(name) })).toBe(`${name} by h2`);
+    expect(logged).toMatchObject([{ facts: { error: `${path} contains no PEM certificate` } }]);
+  });
+
+  test.each<[string, (ca: string) => string]>([
+    ['a TRUSTED CERTIFICATE', (ca) => ca.replaceAll('CERTIFICATE', 'TRUSTED CERTIFICATE')],
+    ['an X509 CERTIFICATE', (ca) => ca.replaceAll('CERTIFICATE', 'X509 CERTIFICATE')],
+    ['CRLF line endings', (ca) => ca.replaceAll('\n', '\r\n')],
+    ['a byte order mark', (ca) => `\ufeff${ca}`],
+    ['no final newline', (ca) => ca.trimEnd()],
+    ['comments', (ca) => `# Zürich\nBag Attributes\n\n${ca}# end`],
+    ['a key first', (ca) => keyPair().privateKey.export({ type: 'pkcs8', format: 'pem' }) + ca],
+    ['a corrupt certificate last', (ca) => ca + corrupt],
+  ])('replaces the CAs if it has %s', async (_, contentOf) => {
+    const [old, young] = [authority('old.pem'), authority('young.pem')];
+    const { port } = await listen({ ...pair('server', old.issue('server')), trustedCaFile: old.path });
+    write('old.pem', contentOf(young.ca));
+    expect(await dial(port, { ca: old.ca, ...young.issue('alice') })).toBe('alice by h2');
+    expect(logged).toEqual([]);
+    await expect(dial(port, { ca: old.ca, ...old.issue('alice') })).rejects.toThrow();
+  });
+
+  test('takes effect if the file was empty at startup', async () => {
+    const { ca, issue } = authority();
+    const { port } = await listen({ ...pair('server', issue('server')), trustedCaFile: write('ca.pem', '') });
+    await expect(dial(port, { ca, ...issue('alice') })).rejects.toThrow();
+    write('ca.pem', ca);
+    expect(await dial(port, { ca, ...issue('alice') })).toBe('alice by h2');
+  });
 });
 
 test('keeps the current certificate if the files become inaccessible', async () => {

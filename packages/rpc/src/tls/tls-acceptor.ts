@@ -7,6 +7,7 @@ import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
 import { type Logger, openSslReason, plainAddress } from '@quorate/base';
+import { checkReloadedCas } from './ca-file.ts';
 import { clientRejection, verificationFailure } from './client-rules.ts';
 import { contextOptionsOf } from './context-options.ts';
 import { FileReloader } from './reload-files.ts';
@@ -43,6 +44,7 @@ export class TlsAcceptor {
         const context = acceptorOptions(settings, contents);
         return perTrustPeriod(context, (wallMs) => this.#createServer(context, wallMs));
       },
+      checkChange: ([, , ca]) => checkReloadedCas(settings, ca),
       onFailure: (error) => this.#logReloadFailure(error),
     });
     this.#revoked = new FileReloader({

@@ -1,6 +1,7 @@
 /** Provides TLS options for connections to peers, using the current certificate files. */
 import type { ConnectionOptions, SecureContext } from 'node:tls';
 import type { Logger } from '@quorate/base';
+import { checkReloadedCas, warnOfMissingCas } from './ca-file.ts';
 import { contextOptionsOf } from './context-options.ts';
 import { h2ClientContexts, h2ConnectOptions } from './h2-client.ts';
 import { FileReloader } from './reload-files.ts';
@@ -22,10 +23,12 @@ export class TlsDialer {
         settings.trustedCaFile,
       ],
       make: (contents) => h2ClientContexts(contextOptionsOf(settings, contents)),
+      checkChange: ([, , ca]) => checkReloadedCas(settings, ca),
       onFailure: (error) => {
         logger.error('changed TLS files are invalid; the previous ones stay in use', { error: error.message });
       },
     });
+    warnOfMissingCas(settings, logger);
   }
 
   /**

@@ -34,6 +34,21 @@ export function certificatesInFile(path: string): X509Certificate[] {
   }
 }
 
+/**
+ * Returns whether OpenSSL reads any certificate from a PEM bundle. It also knows labels such as
+ * `TRUSTED CERTIFICATE`, and stops at the first malformed block.
+ */
+export function hasCertificate(bundle: string | Buffer): boolean {
+  // X509Certificate also accepts DER, which a secure context ignores.
+  if (!bundle.includes('-----BEGIN ')) return false;
+  try {
+    new X509Certificate(bundle);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 /** Replaces each certificate for which `replace` returns text, and keeps the rest of the bundle. */
 export function replaceCertificates(
   bundle: string | Buffer,

@@ -8,6 +8,8 @@
  * monitors see a member that is still waiting for its cluster. Shutdown runs in reverse: it rejects
  * new calls, drains running ones, and then the member transfers leadership and closes.
  */
+
+import type { Logger } from '@quorate/base';
 import { formatId, type Meter } from '@quorate/base';
 import {
   type ByteBudget,
@@ -25,7 +27,7 @@ import {
   serveGrpcJs,
   serveH2,
 } from '@quorate/rpc';
-import { serverCertificateProblem, type TlsSettings } from '@quorate/rpc/tls';
+import { serverCertificateProblem, type TlsSettings, warnOfMissingCas } from '@quorate/rpc/tls';
 import {
   etcdVersion,
   guardedMethods,
@@ -74,6 +76,8 @@ export interface ServingConfig {
 export interface ServingOptions extends HostWatchOptions {
   /** TLS settings for https and unixs URLs. */
   readonly tls: TlsSettings;
+  /** The logger for warnings that must always be visible. Defaults to `logger`. */
+  readonly notices?: Pick<Logger, 'warn'> | undefined;
   /** If undefined, /metrics is not served. */
   readonly metrics: MetricsSource | undefined;
   /** The replica of a fleet that runs the member, and may be without one indefinitely. */
@@ -128,8 +132,9 @@ export class MemberServer {
    * {@link serve}. Rejects with TlsError or ListenError.
    */
   async listen(): Promise<void> {
-    const { clock, logger, meter, tls } = this.#options;
+    const { clock, logger, notices = logger, meter, tls } = this.#options;
     await this.#host.start();
+    warnOfMissingCas(tls, notices);
     const problem = serverCertificateProblem(tls);
     if (problem !== undefined) logger.warn('kvctl and other OpenSSL clients will reject the certificate', { problem });
     const refused = meter.counter({

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger, silentMeter } from '@quorate/base';
@@ -45,6 +45,16 @@ test('members with the same CA connect over TLS', async () => {
   const trusting = { ...tls, trustedCaFile: tls.certFile };
   await listening(`https://${address}`, trusting);
   const asking = await listening(`https://${await freeAddress()}`, trusting);
+  await expect(asking.fetchInfo(`https://${address}`, 30_000)).rejects.toThrow('the member is starting');
+});
+
+test('members still connect after their CA file was emptied', async () => {
+  const address = await freeAddress();
+  const trusting = { ...tls, trustedCaFile: join(directory, 'ca.pem') };
+  copyFileSync(tls.certFile, trusting.trustedCaFile);
+  await listening(`https://${address}`, trusting);
+  const asking = await listening(`https://${await freeAddress()}`, trusting);
+  writeFileSync(trusting.trustedCaFile, '');
   await expect(asking.fetchInfo(`https://${address}`, 30_000)).rejects.toThrow('the member is starting');
 });
 
