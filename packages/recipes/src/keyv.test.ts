@@ -44,3 +44,9 @@ test('stores a value whose ttl is not a number without an expiry, and warns', as
   expect([cluster.state, cluster.leases.size]).toEqual([{ 'keyv/a': 'value' }, 0]);
   expect(warnings).toEqual(["a Keyv value never expires, because its ttl is '1h' instead of milliseconds"]);
 });
+
+test('does not mistake a long ttl for one in the wrong unit', async () => {
+  const warnings = captureWarnings();
+  await setUp().store().set('a', 'value', 5_000_000);
+  expect(warnings).toEqual([]);
+});

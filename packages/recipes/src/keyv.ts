@@ -11,6 +11,7 @@ import { valuesOnly, warn, warnOnce } from '@quorate/client/internal';
 import { checkSpace } from './shared/check-space.ts';
 import { deletePrefix } from './shared/delete-prefix.ts';
 import { ttlMax } from './shared/lease-ttl.ts';
+import { OrderedWrites } from './shared/ordered-writes.ts';
 
 /** One entry of a `setMany` call. */
 export interface KeyvEntry {
@@ -25,6 +26,9 @@ const prefix = 'keyv/';
 
 /**
  * Stores the values of a `Keyv` for all processes. With Keyv 5, use one store per namespace.
+ *
+ * A store sends its writes in the order of the calls, including those with a TTL. They take effect
+ * in that order if its handle keeps the write order, which a `Client` with several endpoints does not.
  *
  * Differences from the in-memory store:
  *
@@ -47,6 +51,7 @@ export class KeyvStore extends EventEmitter {
   /** Set by Keyv 5. Keyv 6 prefixes keys itself only as long as this property does not exist. */
   declare namespace?: string;
   readonly #db: ValueSpace;
+  readonly #writes: OrderedWrites;
   /** Namespaces of the Keyv 5 instances that attached before the last one. */
   readonly #earlierNamespaces = new Set<string>();
   #hasWarnedOfLegacyWrite = false;
@@ -55,6 +60,7 @@ export class KeyvStore extends EventEmitter {
     super();
     checkSpace('a store', db);
     this.#db = db;
+    this.#writes = new OrderedWrites(db);
     // Keyv 5 attaches to a store by subscribing to its errors and then assigning its namespace.
     this.on('newListener', (event) => {
       if (event === 'error' && this.namespace !== undefined) this.#earlierNamespaces.add(this.namespace);
@@ -98,8 +104,10 @@ export class KeyvStore extends EventEmitter {
       return true;
     }
     const scope = this.#scopeOf(key);
-    const expiry = seconds > 0 && seconds <= ttlMax ? { ttl: seconds } : {};
-    await this.#db.text.put((scope?.values ?? prefix) + key, value, expiry);
+    const stored = (scope?.values ?? prefix) + key;
+    if (seconds > 0 && seconds <= ttlMax)
+      await this.#writes.sendWithTtl(stored, seconds, (lease) => this.#db.kv.put(stored, value, { lease }));
+    else await this.#writes.send(() => this.#db.text.put(stored, value));
     // A legacy value would reappear when the new one expires.
     if (scope !== undefined) await this.#db.text.delete(prefix + key);
     return true;
@@ -113,8 +121,9 @@ export class KeyvStore extends EventEmitter {
   /** Deletes a key. Returns whether it existed. */
   async delete(key: string): Promise<boolean> {
     const scope = this.#scopeOf(key);
-    if (scope === undefined) return this.#db.text.delete(prefix + key);
-    const { responses } = await this.#db.kv.txn({ success: [op.delete(scope.values + key), op.delete(prefix + key)] });
+    if (scope === undefined) return this.#writes.send(() => this.#db.text.delete(prefix + key));
+    const success = [op.delete(scope.values + key), op.delete(prefix + key)];
+    const { responses } = await this.#writes.send(() => this.#db.kv.txn({ success }));
     return responses.some(({ responseDeleteRange }) => responseDeleteRange?.deleted === 1);
   }
 
@@ -129,10 +138,10 @@ export class KeyvStore extends EventEmitter {
       warn(message);
       throw new Error(message);
     }
-    await deletePrefix(this.#db, prefixOf(this.namespace));
-    if (!this.namespace) return;
-    const scope = unprefixedScope(this.namespace);
-    await deletePrefix(this.#db, scope.values);
+    const scope = this.namespace ? unprefixedScope(this.namespace) : undefined;
+    const prefixes = [prefixOf(this.namespace), ...(scope === undefined ? [] : [scope.values])];
+    await this.#writes.send(() => Promise.all(prefixes.map((one) => deletePrefix(this.#db, one))));
+    if (scope === undefined) return;
     const { kvs } = await this.#db.kv.get(prefix, { prefix: true, keysOnly: true, limit: 1 });
     if (kvs.length === 0) return;
     // What remains may include legacy values. A full store rejects the marker, but must

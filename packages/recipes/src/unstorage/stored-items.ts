@@ -7,16 +7,10 @@
  * | `BASE~deadline/KEY` | Unix time in milliseconds at which an item with a TTL expires; has the item's lease |
  */
 import { compare, type KeyValue, KvError, op, type ValueSpace } from '@quorate/client';
-import {
-  callerAccess,
-  checkValueTtl,
-  endOfPrefix,
-  valuesOnly,
-  warnOnce,
-  withTtlLeases,
-} from '@quorate/client/internal';
+import { callerAccess, checkValueTtl, endOfPrefix, valuesOnly, warnOnce } from '@quorate/client/internal';
 import { isExpired } from '../shared/deadline.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
+import { OrderedWrites } from '../shared/ordered-writes.ts';
 import { scan } from '../shared/scan.ts';
 
 const deadlineSuffix = '~deadline/';
@@ -26,6 +20,7 @@ export class StoredItems {
   readonly prefix: string;
   readonly #deadlinePrefix: string;
   readonly #db: ValueSpace;
+  readonly #writes: OrderedWrites;
   /**
    * Whether a read fetches an item together with its deadline, which saves a request. Otherwise it
    * fetches the item first, so that a permanent one needs no permission for deadlines.
@@ -36,6 +31,7 @@ export class StoredItems {
     this.prefix = `${base}/`;
     this.#deadlinePrefix = base + deadlineSuffix;
     this.#db = db;
+    this.#writes = new OrderedWrites(db);
     this.#expectsDeadlines = expectsDeadlines;
   }
 
@@ -79,12 +75,11 @@ export class StoredItems {
   /** Writes an item, which is permanent without a `ttl` in seconds. */
   async put(key: string, value: string | Uint8Array, ttl: number | undefined): Promise<void> {
     const { kv, clock } = this.#db;
-    if (ttl === undefined) return void (await kv.put(this.prefix + key, value));
+    if (ttl === undefined) return void (await this.#writes.send(() => kv.put(this.prefix + key, value)));
     checkValueTtl(ttl);
     // As in Redis, an item outlasts the last millisecond of its TTL, because the clock rounds down.
     const deadlineMs = Math.floor(clock.wallMs() + ttl * 1_000) + 1;
-    await withTtlLeases(this.#db, { ttls: [ttl], keys: [this.prefix + key] }, {}, async (leases) => {
-      const lease = leases.get(ttl)!;
+    await this.#writes.sendWithTtl(this.prefix + key, ttl, async (lease) => {
       const putItem = op.put(this.prefix + key, value, { lease });
       try {
         await kv.txn({ success: [putItem, op.put(this.#deadlinePrefix + key, `${deadlineMs}`, { lease })] });
@@ -94,17 +89,16 @@ export class StoredItems {
         await kv.txn({ success: [putItem] });
         this.#warnOfPermission();
       }
-      return true;
     });
   }
 
   async delete(key: string): Promise<void> {
-    await this.#db.kv.delete(this.prefix + key);
+    await this.#writes.send(() => this.#db.kv.delete(this.prefix + key));
     await this.#deleteDeadlines(key, {});
   }
 
   async clear(base: string): Promise<void> {
-    await deletePrefix(this.#db, this.prefix + base);
+    await this.#writes.send(() => deletePrefix(this.#db, this.prefix + base));
     await this.#deleteDeadlines(base, { prefix: true });
   }
 
