@@ -40,15 +40,15 @@ export async function listContents(disk: Disk): Promise<BackupContents> {
         fromMs: full.timeMs,
         toMs: end.timeMs,
         fullBytes: await totalBytes(disk, [full]),
-        changesBytes: await totalBytes(disk, changesBetween(series, full, next)),
+        changesBytes: await totalBytes(disk, changesBetween(series, i === 0 ? 0 : full.revision, next)),
       });
     }
   }
   return { parts, warnings };
 }
 
-/** A change file that starts before a full backup counts toward the previous one. */
-function changesBetween({ changes }: Series, { revision }: BackupFile, next: BackupFile | undefined): BackupFile[] {
+/** A change file that starts before a full backup counts toward the previous one, or else toward the first. */
+function changesBetween({ changes }: Series, revision: number, next: BackupFile | undefined): BackupFile[] {
   return changes.filter(
     (file) => file.revision > revision && file.revision <= (next?.revision ?? Number.POSITIVE_INFINITY),
   );
