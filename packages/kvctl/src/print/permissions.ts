@@ -15,5 +15,5 @@ function rangeText({ key, rangeEnd }: Permission): ByteString {
   const [start, end] = [fromBytes(key), fromBytes(rangeEnd)];
   if (end === '') return start;
   const range = end === '\0' ? `[${start}, <open ended>` : `[${start}, ${end})`;
-  return prefixEnd(start) === end ? `${range} (prefix ${start})` : range;
+  return start !== '' && prefixEnd(start) === end ? `${range} (prefix ${start})` : range;
 }
