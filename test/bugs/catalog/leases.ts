@@ -109,6 +109,15 @@ export const leases: readonly Bug[] = [
     to: 'LeaseRecord.create({ id, ttl })',
   },
   {
+    id: 'full-follower-renews',
+    violates: 'liveness',
+    fault: 'A follower with a full disk keeps the lease of a waiter alive, which then blocks its lock for all members.',
+    file: 'packages/server/src/leases/lease-server.ts',
+    test: 'packages/sim/src/full-member.test.ts',
+    from: 'return leadership.isLeader || !live.isStalled;',
+    to: 'return true;',
+  },
+  {
     id: 'expiry-stops-after-timeout',
     violates: 'liveness',
     like: 'etcd 10686',

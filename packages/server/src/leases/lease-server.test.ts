@@ -27,6 +27,7 @@ function setUp() {
     },
     access: openAccess,
     state: () => ({ store: { currentRevision: 1 } }) as never,
+    live: { isStalled: false },
     electionMs: 1_000,
     timeout: new RequestTimeout(clock, 7_000, Number.POSITIVE_INFINITY),
     ...({} as { keeper: never; writes: never }),
