@@ -108,7 +108,8 @@ export class LeadershipTransfer {
     for (const id of writing) wroteAtMs.set(id, forMs);
     const mayBeWriting = (id: MemberId): boolean =>
       id !== memberId && (!this.#isReplicating(id) || forMs - (wroteAtMs.get(id) ?? 0) <= electionMs);
-    const able = forMs > longStallTimeouts * electionMs ? all.filter(mayBeWriting) : writing;
+    const possible = all.filter(mayBeWriting);
+    const able = forMs > longStallTimeouts * electionMs ? possible : writing;
     const isQuorumWriting = able.length > all.length / 2;
     const isLate = forMs > electionMs && before?.isTransferring !== true;
     // Require two ticks in a row: if all disks resume together, ours finishes by the next tick.
@@ -116,8 +117,9 @@ export class LeadershipTransfer {
     const transferee = isLate && isBehind ? this.#pickTransferee(writing.length > 0 ? writing : able) : undefined;
     const isTransferring = transferee !== undefined || before?.isTransferring === true;
     this.#stall = { forMs, matches, wroteAtMs, isQuorumWriting, isTransferring };
-    if (transferee === undefined) node.call(() => rawNode.propose(Buffer.alloc(0)));
-    else this.#transferOnStall(transferee, forMs);
+    if (transferee !== undefined) this.#transferOnStall(transferee, forMs);
+    // Otherwise, stalled voters still have earlier probes to write, and further ones would only accumulate.
+    else if (possible.length > all.length / 2) node.call(() => rawNode.propose(Buffer.alloc(0)));
   }
 
   #transferOnStall(transferee: MemberId, forMs: number): void {

@@ -283,7 +283,7 @@ export class RaftNode {
     this.#stepOffers();
     const wasBacklogged = this.#isBacklogged;
     const wasInDoubt = this.#queue.isInDoubt;
-    if (wasBacklogged) {
+    if (wasBacklogged || this.#awaitsStalledCommit()) {
       this.#queue.postpone();
     } else {
       this.#queue.propose();
@@ -306,6 +306,16 @@ export class RaftNode {
     const canPropose = (wasBacklogged && !this.#isBacklogged) || (wasInDoubt && !this.#queue.isInDoubt);
     if (hasReady || this.#inbox.length > 0 || canPropose) this.wake();
     if (this.#unapplied.length > 0) this.#continueApplying();
+  }
+
+  /**
+   * Whether this leader is stalled and has uncommitted entries. Proposals then wait in the queue, which drops those that
+   * time out. The log would keep every retry, for as long as the disk is full.
+   */
+  #awaitsStalledCommit(): boolean {
+    if (this.#storeStalledAtMs === undefined) return false;
+    const { rawNode } = this.#options;
+    return rawNode.role === Role.leader && rawNode.committedIndex < rawNode.lastIndex;
   }
 
   #exceedsBacklog(): boolean {

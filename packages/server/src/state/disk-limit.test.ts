@@ -13,12 +13,14 @@ let hasOpenViews: boolean;
 let isCompacting: boolean;
 let commits: Record<'commitDurably' | 'untilDurable', () => Promise<number>>;
 let log: { appliedIndex: number; lastIndex: number };
+let retry: { isWaiting: boolean };
 let disk: DiskLimit;
 
 beforeEach(() => {
   [sizes, keyCount, hasOpenViews] = [{ free: 1_000, file: 0, inUse: 0, copy: 0 }, 0, false];
   commits = { commitDurably: async () => 0, untilDurable: async () => 0 };
   isCompacting = false;
+  retry = { isWaiting: false };
   log = { appliedIndex: 10, lastIndex: 11 };
   const visitSizes = (_key: string, _end: string, visit: (keyBytes: number) => void): void => {
     for (let i = 0; i < keyCount; i++) visit(20);
@@ -37,6 +39,7 @@ beforeEach(() => {
     clock: new ManualClock(),
     segmentBytes: 4 * MiB,
     log: () => log,
+    retry,
     freeBytes: async () => sizes.free * MiB,
     state: state as unknown as DiskLimitOptions['state'],
   });
@@ -237,4 +240,13 @@ describe('the expiry of a lease', () => {
     await limitWith({ file: 80, inUse: 80 });
     expect([disk.reserveExpiry(keys(1e6)), ...delayed()]).toEqual([undefined, false, false, false]);
   });
+});
+
+test('delays every expiry while a write waits for space', async () => {
+  await limitWith({});
+  const delays = [false, true].map((isWaiting) => {
+    retry.isWaiting = isWaiting;
+    return disk.delaysExpiry({ keyCount: 0, keyBytes: 0 }, 500);
+  });
+  expect(delays).toEqual([false, true]);
 });

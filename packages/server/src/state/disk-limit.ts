@@ -77,11 +77,12 @@ export class DiskLimit {
   }
 
   /**
-   * Whether the expiry of a lease has to wait, because its tombstones do not fit. It cannot be rejected, so
-   * it waits only for what can change that: the measurement of a backlog, or a compaction. It counts as a
-   * small delete, which may use the floor, only if a whole round of `roundLeases` such leases would.
+   * Whether the expiry of a lease has to wait, because the disk is exhausted or its tombstones do not fit. It cannot
+   * be rejected, so tombstones wait only for what can make them fit: the measurement of a backlog, or a compaction.
+   * It counts as a small delete, which may use the floor, only if a whole round of `roundLeases` such leases would.
    */
   delaysExpiry(keys: KeyTotals, roundLeases: number): boolean {
+    if (this.isExhausted) return true;
     const { canCompact, deleteBytesMax, fitsAnyDelete } = this.#budget;
     const bytes = tombstoneBytesOfKeys(keys);
     if (bytes === 0 || fitsAnyDelete || !canCompact) return false;
