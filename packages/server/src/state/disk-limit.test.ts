@@ -250,3 +250,8 @@ test('delays every expiry while a write waits for space', async () => {
   });
   expect(delays).toEqual([false, true]);
 });
+
+test('a rejected delete advises freeing disk space too, because even one key may not fit', async () => {
+  await limitWith({ free: 0 });
+  expect(disk.reject(0).message).toContain('delete fewer keys at a time and compact, or free up disk space');
+});

@@ -126,8 +126,7 @@ export class DiskLimit {
     }
     this.#rejectedMs = this.#options.clock.nowMs();
     const free = `${Math.floor(this.#budget.usage.freeBytes / 1024 ** 2)} MiB`;
-    const remedy =
-      cost === 0 ? 'delete fewer keys at a time and compact' : 'delete keys and compact, or free up disk space';
+    const remedy = `${cost === 0 ? 'delete fewer keys at a time' : 'delete keys'} and compact, or free up disk space`;
     error.message += `: the disk of the data directory is full, with ${free} left as a reserve; ${remedy}`;
     return error;
   }
