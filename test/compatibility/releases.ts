@@ -66,36 +66,25 @@ const earlyUpdateClaims = needEarlyClaims({
   'Values.update a claim that is never released delays one update by a second, and is then ignored':
     "expected [ [], { n: '20' } ]",
 });
-const earlyTransactionClaims = needEarlyClaims({
-  'an uncontended transaction takes two round trips, even while another key is claimed': 'expected [ 1600, +0 ]',
-  'a nested transaction waits once for the claim of the outer one, and then ignores it':
-    "expected [ { n: '20' }, 200 ]",
-  'a transaction waits for a claim for only half of its timeout': 'expected 120 to be greater',
-  'with a signal and timeoutMs: undefined, a transaction waits for a claim for 100 ms': 'expected +0 to be 100',
-  'with a signal and timeoutMs: Infinity, a transaction waits for a claim for 1000 ms': 'expected +0 to be 1000',
-  'an update waits for a claim for only half of its timeout': 'expected 120 to be greater',
-  'a transaction claims every key that it keeps losing, with one request for each': 'expected [ +0, +0 ]',
-  'a transaction whose callback hangs releases its claim at its timeout': 'expected +0 to be 1',
-});
 
 /** A file runs only once for the releases that have the same tests in it, or whose successor only added some. */
 export const releases: readonly Release[] = [
   {
-    version: '0.15.0',
-    commit: '5591faff',
+    version: '0.16.0',
+    commit: 'ead497c6',
     files: {
       ...testsIn('packages/client/src', 'admin/auth:4 calls/login:14 calls/prefixing-caller:13 client:36 kv/txn:5'),
       ...testsIn('packages/client/src', 'leases/lease:27 locks/election:8 locks/lock-ticket:30 locks/mutex:21'),
       ...testsIn('packages/client/src', 'locks/session:7 locks/with-lock:22 space/mirror:4 values/atomic-ranges:25'),
-      ...testsIn('packages/client/src', 'values/atomically:30 values/get-many:12 values/put-many:4'),
-      ...testsIn('packages/client/src', 'values/value-ranges:31 values/value-updates:39 values/values:39'),
+      ...testsIn('packages/client/src', 'values/atomically:31 values/get-many:12 values/put-many:4'),
+      ...testsIn('packages/client/src', 'values/value-ranges:31 values/value-updates:41 values/values:39'),
       ...testsIn('packages/client/src', 'watches/store-check:5 watches/watch:45'),
-      ...testsIn('packages/client/src', 'calls/guarded-transaction:15 values/atomic:6 values/listed-keys:10'),
+      ...testsIn('packages/client/src', 'calls/guarded-transaction:47 values/atomic:6 values/listed-keys:12'),
       ...testsIn('packages/quorate/src', 'blocked-lock:2 contract/calls:648 contract/write-order:6 embedded-order:30'),
       ...testsIn('packages/quorate/src', 'quorate:53'),
       ...testsIn('packages/recipes/src', 'cache:30 fastify-session:14 keyv:4 pubsub:16 queue:107 queue/controls:34'),
-      ...testsIn('packages/recipes/src', 'queue/history:43 rate-limiter:12 scheduler:48'),
-      ...testsIn('test', 'e2e/client/client-docs:50 e2e/client/quiet-watch:3 e2e/recipes/integrations:57'),
+      ...testsIn('packages/recipes/src', 'queue/history:47 rate-limiter:12 scheduler:48'),
+      ...testsIn('test', 'e2e/client/client-docs:85 e2e/client/quiet-watch:3 e2e/recipes/integrations:57'),
       ...testsIn('test', 'e2e/recipes/scheduler:11'),
     },
     omitted: [
@@ -106,7 +95,17 @@ export const releases: readonly Release[] = [
       'sessions and cached values stay available while the leader is killed',
     ],
     renamed: { ...publicValues, ...publicOpen },
-    exceptions: [...earlyUpdateClaims, ...earlyTransactionClaims],
+    exceptions: [],
+  },
+  {
+    version: '0.15.0',
+    commit: '5591faff',
+    files: {
+      ...testsIn('test', 'e2e/client/client-docs:50'),
+    },
+    omitted: [],
+    renamed: {},
+    exceptions: [],
   },
   {
     version: '0.14.0',

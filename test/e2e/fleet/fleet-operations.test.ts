@@ -166,6 +166,7 @@ test.for([
   ['0.13.0', '650738c3'],
   ['0.14.0', 'd4a212bf'],
   ['0.15.0', '5591faff'],
+  ['0.16.0', 'ead497c6'],
 ] as const)(
   'a fleet of %s is upgraded one replica at a time under writes, and then hands a seat over',
   async ([, commit], { skip }) => {

@@ -49,7 +49,7 @@ const setups = [
   { name: 'CommonJS', entry: 'quorate.cjs', thread: false },
 ];
 
-const releases = { '0.14.0': 'd4a212bf', '0.15.0': '5591faff' };
+const releases = { '0.14.0': 'd4a212bf', '0.15.0': '5591faff', '0.16.0': 'ead497c6' };
 const releasedSetups = Object.entries(releases).flatMap(([version, commit]) =>
   setups.map((setup) => ({ ...setup, version, commit })),
 );

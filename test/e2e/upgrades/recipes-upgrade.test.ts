@@ -30,6 +30,7 @@ const releases = Object.entries({
   '0.13.0': '650738c3',
   '0.14.0': 'd4a212bf',
   '0.15.0': '5591faff',
+  '0.16.0': 'ead497c6',
 });
 const isSince = (version: string, first: string): boolean => version.localeCompare(first, 'en', { numeric: true }) >= 0;
 const noJobs = { ready: 0, delayed: 0, active: 0, dead: 0 };
