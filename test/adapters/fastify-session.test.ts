@@ -2,6 +2,7 @@
  * Sends random requests through @fastify/session, once with its `MemoryStore` and once with two
  * replicas of `SessionStore`. Its doc comment lists the intended differences.
  */
+import { createRequire } from 'node:module';
 import fastifyCookie from '@fastify/cookie';
 import fastifySession, { type FastifySessionOptions, type SessionStore as Store } from '@fastify/session';
 import { fuzz, fuzzing } from '@quorate/base/testing';
@@ -23,6 +24,14 @@ import { TimedCluster, useFakeDate } from './timed-cluster.ts';
 
 useFakeDate();
 
+type Plugin = typeof fastifySession;
+
+/** 11.2 saves with `compareAndSet`. Its types cannot be imported too, because both versions extend those of Fastify. */
+const versions: [version: string, plugin: Plugin][] = [
+  ['11.1', fastifySession],
+  ['11.2', createRequire(import.meta.url)('fastify-session-11.2')],
+];
+
 const settings = fc.record({
   rolling: fc.boolean(),
   saveUninitialized: fc.boolean(),
@@ -30,16 +39,17 @@ const settings = fc.record({
   hasUserOf: fc.boolean(),
 });
 
-test('SessionStore behaves like MemoryStore', fuzzing, async () => {
+test.for(versions)('%s: SessionStore behaves like MemoryStore', fuzzing, async ([, plugin]) => {
   const cases = fc.tuple(settings, fc.array(visit, { maxLength: 25, size: 'max' }));
   await fuzz(cases, 25, async ([{ maxAge, hasUserOf, ...flags }, visits]) => {
     const cluster = new TimedCluster();
     const options = { ...flags, secret, cookie: { secure: false, ...(maxAge !== null && { maxAge }) } };
     const sessions = new SerializingMap();
-    const memory = new fastifySession.MemoryStore(sessions);
-    const reference = await siteOf([memory, memory], options);
+    const memory = new plugin.MemoryStore(sessions);
+    const reference = await siteOf(plugin, [memory, memory], options);
     const storeOptions = { ttl: storeTtl, ...(hasUserOf && { userOf: ({ user }: { user?: string }) => user }) };
     const ours = await siteOf(
+      plugin,
       [0, 1].map(() => new SessionStore(cluster.client(), storeOptions)),
       options,
     );
@@ -51,9 +61,9 @@ test('SessionStore behaves like MemoryStore', fuzzing, async () => {
   });
 });
 
-test('endSessionsOf spares the user who logged in next in the same browser', async () => {
+test.for(versions)('%s: endSessionsOf spares the user who logged in next in the same browser', async ([, plugin]) => {
   const store = new SessionStore(new TimedCluster().client(), { userOf: (session) => session.get('user') });
-  const request = await siteOf([store], { secret, cookie: { secure: false } });
+  const request = await siteOf(plugin, [store], { secret, cookie: { secure: false } });
   const send = (...actions: Action[]) => request({ waitMs: 0, visitor: 0, replica: 0, actions });
   for (const user of ['ada', 'ben']) {
     await send({ kind: 'regenerate' });
@@ -78,6 +88,7 @@ class SerializingMap extends Map {
 
 /** Starts a replica per store. Its visitors keep sending their cookies after they expire. */
 async function siteOf(
+  plugin: Plugin,
   stores: readonly Store[],
   options: FastifySessionOptions,
 ): Promise<(one: Visit) => Promise<unknown>> {
@@ -85,7 +96,7 @@ async function siteOf(
   const idGenerator = sessionIds();
   for (const [replica, store] of stores.entries()) {
     app.register(async (scope) => {
-      await scope.register(fastifySession, { ...options, store, idGenerator });
+      await scope.register(plugin, { ...options, store, idGenerator });
       scope.post<{ Body: Action[] }>(`/${replica}`, async (request) => {
         const found = JSON.stringify({ ...request.session, id: request.session.sessionId });
         for (const action of request.body) await perform(request, action);

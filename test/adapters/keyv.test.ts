@@ -6,6 +6,7 @@ import { fuzz, fuzzing } from '@quorate/base/testing';
 import { KeyvStore } from '@quorate/recipes/keyv';
 import fc from 'fast-check';
 import Keyv, { type KeyvOptions } from 'keyv';
+import { Keyv as Keyv6 } from 'keyv-6';
 import { expect, test } from 'vitest';
 import { TimedCluster, useFakeDate } from './timed-cluster.ts';
 
@@ -46,12 +47,18 @@ const settings = fc.record({ useKeyPrefix: fc.boolean(), ttl: fc.constantFrom(0,
 
 type Call = typeof call extends fc.Arbitrary<infer Value> ? Value : never;
 
-test('KeyvStore behaves like the default store', fuzzing, async () => {
+/** These calls are the same in both versions. Keyv 6 ignores `useKeyPrefix`. */
+const versions: [version: number, create: (options: KeyvOptions) => Keyv][] = [
+  [5, (options) => new Keyv(options)],
+  [6, (options) => new Keyv6(options as object) as unknown as Keyv],
+];
+
+test.for(versions)('Keyv %i: KeyvStore behaves like the default store', fuzzing, async ([, create]) => {
   const cases = fc.tuple(fc.tuple(settings, settings), fc.array(step, { maxLength: 30, size: 'max' }));
   await fuzz(cases, 60, async ([namespaces, steps]) => {
     const cluster = new TimedCluster();
     const open = (store: () => KeyvOptions['store']): Keyv[] =>
-      namespaces.map((options, i) => new Keyv({ ...options, namespace: `space-${i}`, store: store() }));
+      namespaces.map((options, i) => create({ ...options, namespace: `space-${i}`, store: store() }));
     const reference = open(() => new Map());
     const replicas = [cluster.client(), cluster.client()].map((db) => open(() => new KeyvStore(db)));
     const compare = async (replica: number, namespace: number, one: Call): Promise<void> => {
