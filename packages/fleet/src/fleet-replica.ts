@@ -468,7 +468,6 @@ export class FleetReplica implements Replica, ReportedCluster, DataOwner {
         channel: this.#local,
         clusterId: () => this.#clusterId,
         epoch: () => this.#replacements.epoch,
-        withholdsRenewals: () => this.#member?.leases.canRenew === false,
         report: (request) => this.#respondTo(request),
       }),
       health: {

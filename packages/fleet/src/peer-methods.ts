@@ -11,8 +11,6 @@ export interface ServedReplica {
   readonly channel: Channel;
   clusterId(): bigint;
   epoch(): number;
-  /** Whether its member is a stalled follower, which renews no leases. */
-  withholdsRenewals(): boolean;
   /** Handles another replica's report. Returns undefined if this replica runs no member. */
   report(request: PeerSeatRequest): Promise<PeerSeatResponse> | undefined;
 }
@@ -43,12 +41,9 @@ export function peerMethodsOf(replica: ServedReplica): ServiceMethod[] {
   });
 }
 
-function rejectionOf({ metadata, path }: ServerCall, replica: ServedReplica): string | undefined {
+function rejectionOf({ metadata }: ServerCall, replica: ServedReplica): string | undefined {
   if (metadata.get(clusterIdHeader) !== formatId(replica.clusterId()))
     return 'the peer port only serves the replicas of its cluster';
-  // A spare reopens a stream whose renewals get no response, but only an error makes it try another voter.
-  if (path === services.lease.methods.leaseKeepAlive.path && replica.withholdsRenewals())
-    return 'the disk of this voter is full or stalled, so it renews no leases';
   // After a restart, such a caller could go back to the superseded cluster, and miss its own writes.
   const isOutdated = isEarlierEpoch(Number(metadata.get(epochHeader) ?? unknownEpoch), replica.epoch());
   return isOutdated ? 'the cluster was recovered, and the caller has not recorded that yet' : undefined;

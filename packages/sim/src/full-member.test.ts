@@ -2,6 +2,7 @@
 import { type Clock, sleep } from '@quorate/base';
 import { Election, Session } from '@quorate/client';
 import type { Services } from '@quorate/client/internal';
+import { services } from '@quorate/proto';
 import { Queue } from '@quorate/recipes/queue';
 import { schedule } from '@quorate/recipes/scheduler';
 import { StandbyGroup } from '@quorate/standby';
@@ -213,6 +214,39 @@ describe.each([
       }),
   );
 });
+
+test.each(Object.entries(exclusives))(
+  'a member that predicts a full disk, and rejects deletes, gives up its %s',
+  (_name, compete) =>
+    embedded('follower', async ({ cluster, full, healthy }) => {
+      const holders = new Holders(cluster, compete);
+      await holders.enter('full', full);
+      await holders.enter('healthy', healthy[0]);
+      // Its own writes still succeed, because they reuse allocated space.
+      full.host.capacityBytes = 2 ** 30;
+      await cluster.scheduler.sleep(1_500);
+      full.host.capacityBytes = full.host.running!.state.backend.sizeBytes();
+      await cluster.scheduler.sleep(1_500);
+      const { error } = await cluster.requests.send(full.host, services.kv.methods.deleteRange, {
+        key: Buffer.from('event'),
+      });
+      expect(error).toBe('noSpace');
+      holders.release();
+      await holders.until('healthy wins', failoverMsMax);
+    }),
+);
+
+test('a full follower fails a new keep-alive stream immediately, so that its client has time to try another member', () =>
+  embedded('follower', async ({ cluster, full, healthy }) => {
+    const { requests, scheduler } = cluster;
+    const { leaseGrant, leaseKeepAlive } = services.lease.methods;
+    const { id } = await cluster.retry('a grant', () => requests.send(healthy[0].host, leaseGrant, { ttl }));
+    setFull(full.host, true);
+    await scheduler.sleep(1_000);
+    const startedMs = scheduler.nowMs;
+    const { error } = await requests.send(full.host, leaseKeepAlive, { id });
+    expect([error, scheduler.nowMs - startedMs]).toEqual(['timeout', 0]);
+  }));
 
 describe('a lock on a follower', () => {
   /** Repeats `fault` at every phase of the renewals. Resolves with what has happened to the lock. */
