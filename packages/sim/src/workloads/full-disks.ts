@@ -1,13 +1,15 @@
 /**
  * Members treat their disks as embedded ones do, and any write, allocation or sync can fail with
  * ENOSPC. A member that has opened must wait for space instead of exiting, and accept writes again
- * afterward. The other workloads, or the topology, check that no acknowledged write is lost.
+ * afterward. While one disk stays full, the other members must be able to acquire a lock. The other
+ * workloads, or the topology, check that no acknowledged write is lost.
  */
-import { sleep } from '@quorate/base';
+import { type Random, sleep } from '@quorate/base';
 import { isNoSpace, isTransient } from '@quorate/client/internal';
 import { services } from '@quorate/proto';
-import { chance, logUniform, pick } from '../cluster/random.ts';
+import { chance, logUniform, pick, shuffled } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimMember } from '../cluster/sim-member.ts';
 import type { FaultContext, FaultType } from '../faults/injector.ts';
 import { crash, drawCrashKind, hostCondition, restart } from '../faults/process-faults.ts';
 import { embeddedTopologies, type Handle } from './topology/topology.ts';
@@ -20,14 +22,19 @@ const faults: readonly FaultType[] = [
   { name: 'outage-after-no-space', weight: 60, restarts: true, inject: losePowerAfterWait },
 ];
 
+const lockName = Buffer.from('full-disks/lock');
+/** The TTLs, in seconds, of the waiter on the full member, and of the leases that must outlast the drill. */
+const waiterTtl = 6;
+const lastingTtl = 240;
+
 export const fullDiskWorkload: WorkloadType = {
   name: 'full-disks',
   isOnlyMain: true,
   sizes: [1, 1, 3, 3, 3],
   faults,
-  start({ cluster }) {
+  start({ cluster, random }) {
     cluster.limitsToDisk = true;
-    return { probe: () => putOnEachMember(cluster) };
+    return { probe: () => putOnEachMember(cluster), drill: () => lockDuringFullDisk(cluster, random) };
   },
 };
 
@@ -76,6 +83,44 @@ async function putOnEachMember(cluster: SimCluster): Promise<void> {
       cluster.requests.send(member, services.kv.methods.put, request),
     );
   }
+}
+
+/** Fills the disk of a member on which a client waits for a lock, and keeps renewing. Another member must still get that lock. */
+async function lockDuringFullDisk(cluster: SimCluster, random: Random): Promise<void> {
+  const { requests, scheduler } = cluster;
+  const { leaseGrant, leaseKeepAlive, leaseRevoke } = services.lease.methods;
+  const { lock } = services.lock.methods;
+  const voters = cluster.members.filter(({ running }) => running?.isLearner === false);
+  if (voters.length < 3) return;
+  const [full, healthy] = shuffled(random, voters) as [SimMember, SimMember];
+  const grant = async (ttl: number): Promise<bigint> =>
+    (await cluster.retry('a lease grant', () => requests.send(healthy, leaseGrant, { ttl }))).id;
+  const acquire = (what: string, lease: bigint): Promise<{ readonly key: Buffer }> =>
+    cluster.retry(what, () => requests.send(healthy, lock, { name: lockName, lease }));
+  const [first, last] = [await grant(lastingTtl), await grant(lastingTtl)];
+  const { key } = await acquire('the acquisition of a free lock', first);
+
+  const waiter = await grant(waiterTtl);
+  let isOver = false;
+  const renew = async (): Promise<void> => {
+    for (; !isOver; await scheduler.sleep(1_000)) void requests.send(full, leaseKeepAlive, { id: waiter });
+  };
+  cluster.spawn(renew());
+  void requests.send(full, lock, { name: lockName, lease: waiter });
+  await scheduler.sleep(1_000);
+
+  cluster.trace.addFault(`the disk of ${full.name} stays full while it waits for a lock`);
+  full.conditions.isDiskFull = true;
+  // A member notices a full disk only when it writes.
+  const write = { key: Buffer.from('full-disks/probe') };
+  await cluster.retry(`a put on ${healthy.name}`, () => requests.send(healthy, services.kv.methods.put, write));
+  await scheduler.sleep(logUniform(random, 500, 5_000));
+  await cluster.retry('an unlock', () => requests.send(healthy, services.lock.methods.unlock, { key }));
+  await acquire(`a lock on ${healthy.name} while the disk of ${full.name} is full`, last);
+
+  isOver = true;
+  full.conditions.isDiskFull = false;
+  for (const id of [first, last]) await requests.send(healthy, leaseRevoke, { id });
 }
 
 /** Adds to the topology's own sparse writes, so that a write is usually in flight when the space runs out. */
