@@ -1,7 +1,8 @@
 /**
  * Another process fills and frees the volume of an embedded member at random moments, under writes
  * and occasional kills. No application may exit or lose an acknowledged write, `kvctl verify` must
- * pass after each kill, and the other members of a cluster must keep accepting writes.
+ * pass after each kill, and the other members of a cluster must keep accepting writes, and
+ * acquiring a lock that never has two holders.
  */
 import { SeededRandom } from '@quorate/base';
 import { optional, scaled } from '@quorate/base/testing';
@@ -30,6 +31,7 @@ for (const [typeIndex, type] of (['ext4', 'xfs', 'tmpfs'] as const).entries()) {
           await scenario.fillAndFree(fullMs, kills);
         }
         expect(await scenario.lostKeys()).toEqual([]);
+        expect(scenario.overlaps, 'holders of the lock that overlap').toEqual([]);
         // The member's prediction can reject writes before any of them fails.
         const rejections = scenario.events.get('ENOSPC') ?? 0;
         expect(rejections, 'writes rejected after a real ENOSPC').toBeGreaterThan(0);
@@ -37,6 +39,7 @@ for (const [typeIndex, type] of (['ext4', 'xfs', 'tmpfs'] as const).entries()) {
           'full disks': fills,
           'writes rejected after ENOSPC': rejections,
           'acknowledged writes': scenario.acknowledgedCount,
+          'lock holds': scenario.holdCount,
         });
       });
     }

@@ -15,7 +15,16 @@ import { SmallVolume, type VolumeType } from '../storage/small-volume.ts';
 /** The role of the member whose volume is filled. */
 export type Role = 'standalone' | 'leader' | 'follower';
 
+/** A period in which an application certainly held the lock, by the host's monotonic clock. */
+interface Hold {
+  readonly fromMs: number;
+  readonly untilMs: number;
+  /** The wall-clock time at which it asked for the lock. */
+  readonly requestedMs: number;
+}
+
 interface Report {
+  readonly held?: Hold;
   readonly acknowledged?: string;
   readonly startedMs?: number;
   readonly isLeader?: boolean;
@@ -30,6 +39,8 @@ const tuning = { walSegmentBytes: 64 * 1024, snapshotCount: 200, snapshotCatchUp
 /** Each restart of an application uses the next of these. */
 const variants = [{}, { thread: true }, { shared: true }, { shared: true, thread: true }];
 const progressLimitMs = 60_000;
+/** Only fills this long wait for the lock, which can take its whole TTL. */
+const longFillMs = 1_200;
 
 export class FullDiskScenario {
   readonly #volume: SmallVolume;
@@ -66,6 +77,20 @@ export class FullDiskScenario {
     return this.#all.reduce((sum, { acknowledged }) => sum + acknowledged.length, 0);
   }
 
+  get holdCount(): number {
+    return this.#all.reduce((sum, { holds }) => sum + holds.length, 0);
+  }
+
+  /** Describes each time that the lock had two holders. */
+  get overlaps(): string[] {
+    const holds = this.#all.flatMap(({ name, holds }) => holds.map((hold) => ({ ...hold, name })));
+    holds.sort((a, b) => a.fromMs - b.fromMs);
+    return holds.flatMap(({ name, fromMs }, i) => {
+      const previous = holds[i - 1];
+      return previous !== undefined && fromMs < previous.untilMs ? [`${previous.name} and ${name} at ${fromMs}`] : [];
+    });
+  }
+
   async start(): Promise<void> {
     for (const application of this.#all) application.start();
     await this.#progress('after startup', this.#all);
@@ -73,7 +98,8 @@ export class FullDiskScenario {
 
   /**
    * Fills the volume at a random moment, keeps it full for `fullMs` and until both other members have
-   * accepted another write, and frees it. Resolves once all members accept writes again.
+   * accepted another write, and frees it. During a long fill, both must also acquire the lock. Resolves
+   * once all members accept writes again.
    */
   async fillAndFree(fullMs: number, kills: 'whileFull' | 'afterward' | undefined): Promise<void> {
     await this.#assignRole();
@@ -84,6 +110,7 @@ export class FullDiskScenario {
       await sleep(Math.min(250, fullMs));
     } while (Date.now() < endMs);
     await this.#progress('while the volume is full', this.#others);
+    if (fullMs >= longFillMs) await this.#lockProgress();
     if (kills === 'whileFull') await this.#victim.kill();
     await this.#volume.free();
     if (kills === 'afterward') await sleep(this.#random.below(600)).then(() => this.#victim.kill());
@@ -144,6 +171,14 @@ export class FullDiskScenario {
     await this.#waitFor(`writes ${when}`, async () => writers.every(({ lastStartedMs }) => lastStartedMs > sinceMs));
   }
 
+  /** Resolves when each healthy member has held the lock, having asked for it after this call. */
+  async #lockProgress(): Promise<void> {
+    const sinceMs = Date.now();
+    await this.#waitFor('the lock while the volume is full', async () =>
+      this.#others.every(({ holds }) => holds.some(({ requestedMs }) => requestedMs > sinceMs)),
+    );
+  }
+
   /** Rejects with the output of all applications if one of them exits, or `isDone` stays false. */
   async #waitFor(what: string, isDone: () => Promise<boolean>): Promise<void> {
     await waitFor(what, progressLimitMs, async () => {
@@ -160,6 +195,7 @@ class Application {
   readonly name: string;
   readonly dataDir: string;
   readonly acknowledged: string[] = [];
+  readonly holds: Hold[] = [];
   readonly events = new Map<string, number>();
   /** The start time of the latest acknowledged put. */
   lastStartedMs = 0;
@@ -222,6 +258,7 @@ class Application {
     const event = report.rejected ?? report.logged;
     if (event !== undefined) this.events.set(event, (this.events.get(event) ?? 0) + 1);
     if (report.logged !== undefined) this.#record(`${JSON.stringify(report)}\n`);
+    if (report.held !== undefined) this.holds.push(report.held);
     this.#intactKeys ??= report.intactKeys;
     if (report.acknowledged === undefined) return;
     this.acknowledged.push(report.acknowledged);

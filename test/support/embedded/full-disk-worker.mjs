@@ -1,9 +1,11 @@
 /**
  * One application of the full-disk scenario. It puts a new key at each interval, ignores failed puts,
- * and reports the acknowledged ones. It has no `onFatal`, so a fatal error ends the process.
+ * and reports the acknowledged ones. In a cluster, it also keeps acquiring one lock, and reports when it
+ * held it. It has no `onFatal`, so a fatal error ends the process.
  *
  * Usage: fork it with the arguments KEY_PREFIX INTERVAL_MS OPTIONS_JSON.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { open } from 'quorate';
 
 const [prefix, intervalMs, options] = process.argv.slice(2);
@@ -26,6 +28,25 @@ const writing = setInterval(async () => {
     process.send({ rejected: error.message.includes('inodes') ? 'ENOSPC' : (error.code ?? error.name) });
   }
 }, Number(intervalMs));
+
+/** All processes of a host share this clock. */
+const monotonicMs = () => Number(process.hrtime.bigint()) / 1e6;
+
+async function contend() {
+  for (;;) {
+    const requestedMs = Date.now();
+    const hold = async ({ signal }) => {
+      const fromMs = monotonicMs();
+      await sleep(100);
+      const untilMs = monotonicMs();
+      // After a pause of this process, the overdue timer that aborts the signal fires first.
+      await sleep(1);
+      if (!signal.aborted) process.send({ held: { requestedMs, fromMs, untilMs } });
+    };
+    await db.withLock('lock', hold, { ttl: 3 }).catch(() => sleep(100));
+  }
+}
+if (JSON.parse(options).cluster !== undefined) void contend();
 
 process.on('message', async ({ transferTo, lists }) => {
   if (lists) {
