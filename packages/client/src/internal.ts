@@ -47,7 +47,7 @@ export type { Contender } from './locks/session.ts';
 export { cleanupWaitMs } from './locks/with-lock.ts';
 export { KeyServices, Services } from './services.ts';
 export { type KeyCopy, LiveRange } from './space/live-range.ts';
-export { scopedCondition, scopedOps } from './space/op-scopes.ts';
+export { scopedCondition, scopedOps } from './space/op-origins.ts';
 export { defaultPageKeys, pagesOf } from './space/pages.ts';
 export { isCompacted, type RangeConsumer, RangeFollower, syncPollMs } from './space/range-follower.ts';
 export { type BatchedTxnResult, TxnBatcher } from './space/txn-batcher.ts';

@@ -13,7 +13,7 @@ import { withStack } from '../common/caller-stack.ts';
 import { isRejection } from '../common/error-kinds.ts';
 import type { GetOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
-import { scopedCondition } from '../space/op-scopes.ts';
+import { scopedCondition } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
 import { type Contender, Session } from './session.ts';
 import { StrayKeys } from './stray-keys.ts';

@@ -7,7 +7,7 @@ import { Election } from '../locks/election.ts';
 import { Mutex } from '../locks/mutex.ts';
 import { Session } from '../locks/session.ts';
 import type { Namespace } from '../services.ts';
-import { scopedOps } from '../space/op-scopes.ts';
+import { scopedOps } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import type { AtomicTransaction } from './atomic.ts';

@@ -11,7 +11,7 @@ import { requestOf } from '../common/check-options.ts';
 import { warnOnce } from '../common/listener.ts';
 import { type KeySpan, singleKeySpan } from '../kv/key-span.ts';
 import { op } from '../kv/txn.ts';
-import { requestIn, scopeOfMessage } from '../space/op-scopes.ts';
+import { type Origin, originOf, requestIn } from '../space/op-origins.ts';
 import type { SortedKeys } from './sorted-keys.ts';
 
 /**
@@ -40,6 +40,8 @@ export class ConditionFailedError extends Error {
 export class Included {
   readonly #conditions: Compare[] = [];
   readonly #ops: RequestOp[] = [];
+  /** The origins of those operations that a job has built. */
+  readonly #origins: Origin[] = [];
   readonly #scope: Scope | undefined;
 
   /** `scope` is that of the transaction. */
@@ -50,7 +52,7 @@ export class Included {
   /** Adds the argument of `include`. Throws TypeError, and adds nothing, if it is invalid. */
   add(given: unknown): void {
     const txn = parsePart(given);
-    this.#check(txn);
+    for (const origin of this.#check(txn, [])) this.#origins.push(origin);
     for (const condition of txn.compare) this.#conditions.push(condition);
     for (const one of txn.success) this.#ops.push(one);
   }
@@ -61,6 +63,12 @@ export class Included {
       const [key] = written.within(span, false);
       if (key !== undefined) throw writtenTwice(key);
     }
+  }
+
+  /** Rejects with `noSpace` if new jobs would use the workers' reserve. A commit that completes a job may use it. */
+  async admitJobs(): Promise<void> {
+    const admissions = this.#origins.flatMap(({ admit }) => admit ?? []);
+    if (admissions.length === this.#origins.length) await Promise.all(admissions.map((admit) => admit()));
   }
 
   /** Returns the whole commit. Its failure branch ends with a probe for each condition, which evaluates it alone. */
@@ -80,19 +88,22 @@ export class Included {
     if (failed !== undefined) throw new ConditionFailedError(String(failed.key));
   }
 
-  #check({ compare, success, failure }: TxnRequest): void {
+  /** Validates a transaction at any depth, and returns `origins` with those of its operations appended. */
+  #check({ compare, success, failure }: TxnRequest, origins: Origin[]): Origin[] {
     for (const condition of compare) {
       if (!isObject(condition)) throw invalid('conditions such as lock.isOwner() in compare', condition);
-      this.#checkNamespace(scopeOfMessage(condition));
+      this.#checkNamespace(originOf(condition)?.scope);
     }
     for (const one of [...success, ...failure]) {
       const request = isObject(one) ? requestIn(one) : undefined;
       if (!isObject(request)) throw invalid('operations such as op.put(key, value) in ops', one);
-      const scope = scopeOfMessage(request);
-      this.#checkNamespace(scope);
-      this.#checkHandle(scope);
-      if (one.requestTxn) this.#check(one.requestTxn);
+      const origin = originOf(request);
+      this.#checkNamespace(origin?.scope);
+      this.#checkHandle(origin?.scope);
+      if (origin !== undefined) origins.push(origin);
+      if (one.requestTxn) this.#check(one.requestTxn, origins);
     }
+    return origins;
   }
 
   #checkNamespace(scope: Scope | undefined): void {

@@ -62,6 +62,44 @@ describe('adding', () => {
   });
 });
 
+describe("in the workers' reserve", () => {
+  async function nearlyFull(): Promise<QueueCluster<string>> {
+    const cluster = new QueueCluster<string>();
+    await cluster.settle(cluster.queue.add('first'));
+    cluster.usage = { dbSizeInUse: 999_900, dbSizeLive: 999_900, dbSizeQuota: 1_000_000 };
+    await cluster.clock.run(2_000);
+    return cluster;
+  }
+
+  test('a commit that adds a job is rejected, and kv.txn is not', async () => {
+    const cluster = await nearlyFull();
+    const { db, queue } = cluster;
+    const adding = atomically(db, ({ put, include }) => {
+      put('sold', '1');
+      include(queue.prepare('second'));
+    });
+    await expect(cluster.settle(adding)).rejects.toMatchObject({ code: 'noSpace' });
+    expect([cluster.state['sold'], (await queue.counts()).ready]).toEqual([undefined, 1]);
+    await db.kv.txn({ success: queue.prepare('second').ops });
+    expect((await queue.counts()).ready).toBe(2);
+  });
+
+  test('a commit that completes a job can add the next one', async () => {
+    const cluster = await nearlyFull();
+    const ran: string[] = [];
+    cluster.startWorker((db) => async (job) => {
+      ran.push(job.data);
+      if (job.data !== 'first') return;
+      await atomically(db, ({ include }) => {
+        include(new Queue(db, 'tasks').prepare('second'));
+        include({ compare: [job.isOwner()], ops: job.finishOps() });
+      });
+    });
+    await cluster.clock.run(5_000);
+    expect([ran, cluster.failures]).toEqual([['first', 'second'], []]);
+  });
+});
+
 describe('completing', () => {
   test('a job completes with its effect, and reports its result once', async () => {
     const cluster = new QueueCluster<number>();

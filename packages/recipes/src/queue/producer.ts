@@ -8,7 +8,16 @@
  */
 import { sleep, TransientSet, unlessAborted, withSignal } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type ValueSpace } from '@quorate/client';
-import { isTimeout, isTooLarge, isTransient, system, TxnBatcher, warn, within } from '@quorate/client/internal';
+import {
+  isTimeout,
+  isTooLarge,
+  isTransient,
+  scopedOps,
+  system,
+  TxnBatcher,
+  warn,
+  within,
+} from '@quorate/client/internal';
 import { inFlightMax, type JobTxn } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
 import { preparedOp } from './prepared-op.ts';
@@ -53,6 +62,7 @@ const paddingLength = 1_000;
 export class Producer {
   readonly #db: ValueSpace;
   readonly #keys: QueueKeys;
+  readonly #space: SpaceGuard;
   readonly #batcher: TxnBatcher;
   readonly #storesAddedTime: boolean;
   #fence: Fence | undefined;
@@ -63,6 +73,7 @@ export class Producer {
     this.#keys = keys;
     this.#storesAddedTime = storesAddedTime;
     const space = new SpaceGuard(db, keys);
+    this.#space = space;
     this.#batcher = new TxnBatcher(db, { inFlightMax, admit: (count, putBytes) => space.admit(count, putBytes) });
   }
 
@@ -105,14 +116,15 @@ export class Producer {
     return { id, place, txn: { compare: conditions, success }, record };
   }
 
-  /** Returns an operation that adds the job as part of the application's transaction. */
-  prepare(job: NewJob, options: JobOptions, onDuplicate?: () => void): RequestOp {
+  /** Returns the operations that add the job as part of the application's transaction. */
+  prepare(job: NewJob, options: JobOptions, onDuplicate?: () => void): readonly RequestOp[] {
     const again = { ...options, id: job.id };
     const rebuild = (): RequestOp => {
       const { data, traceContext }: StoredJob<unknown> = JSON.parse(job.record);
       return this.#toOp(this.build(job.id, data, again, traceContext));
     };
-    return preparedOp(this.#toOp(job), rebuild, onDuplicate);
+    const admit = (): Promise<void> => this.#space.admit(1, Buffer.byteLength(job.record));
+    return scopedOps(this.#db, [preparedOp(this.#toOp(job), rebuild, onDuplicate)], admit);
   }
 
   /** Returns strictly increasing times, which keep the jobs of one producer in order. */
