@@ -62,12 +62,13 @@ function programOf(role: Role, opening: string, journal: string): string {
       for (let n = 0; ; n++) {
         const event = { stream: user + ' ' + pid, n };
         note(await add(user, event).then(() => 'added', () => 'unknown'), event);
-        // Short lists make additions race with the completion of a list's last job.
+        // Short lists make additions race with the completion of a list's job.
         while ((await db.json.count('events/' + encodeURIComponent(user) + '/').catch(() => 9)) > 3) await sleep(100);
         await sleep(Math.random() * 150);
       }
     })();`;
   return `
+    import { AsyncLocalStorage } from 'node:async_hooks';
     import { appendFileSync } from 'node:fs';
     import { pid } from 'node:process';
     import { setTimeout as sleep } from 'node:timers/promises';
@@ -75,7 +76,8 @@ function programOf(role: Role, opening: string, journal: string): string {
     import { Queue as BaseQueue } from 'quorate/queue';
     const note = (kind, fields) =>
       appendFileSync(${JSON.stringify(journal)}, JSON.stringify({ kind, pid, ...fields }) + '\\n');
-    const console = { log: (event) => note('ran', event) };
+    const currentJob = new AsyncLocalStorage();
+    const console = { log: (event) => note('ran', { ...event, token: currentJob.getStore().token }) };
     class Queue extends BaseQueue {
       constructor(db, name) {
         super(db, name, { defaultJobOptions: { attempts: 1000, backoffMs: 20 } });
@@ -83,7 +85,7 @@ function programOf(role: Role, opening: string, journal: string): string {
       work(handler) {
         const delayed = async (job) => {
           await sleep(Math.random() * 20);
-          return handler({ ...job, data: { ...job.data, token: job.token } });
+          return currentJob.run(job, handler, job);
         };
         return super.work(delayed, { concurrency: 3, ttl: 2 });
       }
@@ -225,6 +227,27 @@ describe('one job at a time per key loses no event and keeps the order, although
     onTestFinished(() => etcd.stop());
     await expectOrderedDelivery(remoteStore([etcd.endpoint], () => etcd.kill().then(() => etcd.up())));
   });
+});
+
+test('one job at a time per key drains a store that its events have filled', async () => {
+  const { stdout, code } = await runModule(`
+    import { setTimeout as sleep } from 'node:timers/promises';
+    import { atomically, open } from 'quorate';
+    import { Queue } from 'quorate/queue';
+    const db = await open({ inMemory: true, tuning: { quotaBackendBytes: 2 ** 20 } });
+    let [added, ran] = [0, 0];
+    const console = { log: () => ran++ };
+    ${pageCode('const events =', 'function add(')}
+    const fill = async (write) => {
+      while (await write().then(() => true, (error) => error.code !== 'noSpace' && Promise.reject(error)));
+    };
+    await fill(() => add('user ' + (added % 3), 'x'.repeat(30_000)).then(() => added++));
+    await fill(() => db.text.put('other/' + Math.random(), 'x'.repeat(1_000)));
+    ${pageCode('const worker = events.')}
+    while ((await db.json.count('events/')) > 0) await sleep(20);
+    process.stdout.write(JSON.stringify({ hadEvents: added > 10, missed: added - ran }), () => process.exit());
+  `);
+  expect({ stdout, code }).toEqual({ stdout: '{"hadEvents":true,"missed":0}', code: 0 });
 });
 
 test('stored schedules follow rapid changes during a run, survive an invalid one, and leave nothing behind', async () => {
