@@ -3,10 +3,11 @@
  * product in one general way, and requires the listed checks to report it.
  */
 import { sleep } from '@quorate/base';
-import { KvError, LiveMap, op, RpcError, StatusCode } from '@quorate/client';
+import { ConditionFailedError, KvError, LiveMap, op, RpcError, StatusCode } from '@quorate/client';
 import { Calls } from '@quorate/client/internal';
 import { type Compare, type RequestOp, services, type TxnRequest } from '@quorate/proto';
 import { SharedReplica } from '@quorate/quorate/internal';
+import { Queue } from '@quorate/recipes/queue';
 import { afterEach, expect, test, vi } from 'vitest';
 import { HostClock } from '../cluster/host-clock.ts';
 import { breakWatches, often, type Saboteur, unreported } from './testing/sabotage.ts';
@@ -82,6 +83,8 @@ const saboteurs = {
     await send(request);
     throw new KvError('noSpace');
   }),
+  'false condition failures': breakCalls([kv.txn.path], () => Promise.reject(new ConditionFailedError('none')), 10),
+  'empty prepared jobs': () => void vi.spyOn(Queue.prototype, 'prepare').mockReturnValue({ id: '', ops: [] }),
   'no retries': breakCalls([...writes, kv.range.path], () =>
     Promise.reject(new RpcError({ status: StatusCode.UNAVAILABLE, details: 'dropped', endpoint: '', sent: false })),
   ),
@@ -105,6 +108,14 @@ const saboteurs = {
     const [key, rangeEnd] = ['app/lock-services/queue/', 'app/lock-services/queue0'].map((text) => Buffer.from(text));
     void requests.send(member!, kv.deleteRange, { key: key!, rangeEnd: rangeEnd! });
   }),
+  'deleted claims': (cluster) => {
+    const [key, rangeEnd] = ['/', '0'].map((end) => Buffer.from(`app/client-shop/queue/q/active${end}`));
+    often(({ members, requests }) => requests.send(members[0]!, kv.deleteRange, { key: key!, rangeEnd: rangeEnd! }))(
+      cluster,
+    );
+    keepComparisons((comparison) => !comparison.key.includes('/active/'))(cluster);
+  },
+  'idle workers': () => void vi.spyOn(Queue.prototype, 'work').mockReturnValue(undefined as never),
   // It appears after the callers have stopped, because they would otherwise wait behind it forever.
   'a stray lock key': ({ members, requests, scheduler }) =>
     void scheduler.after(9_000, () =>
@@ -168,6 +179,15 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['client-pubsub', 'lost events', ' missed m'],
   ['client-web-sessions', 'ignored conditions', 'is lost', 'was restored after its logout'],
   ['client-web-sessions', 'lost writes', 'still there'],
+  ['client-shop', 'no conditions', 'changed stock from', 'under a lost lock'],
+  ['client-shop', 'deleted claims', 'from its running owner', 'under a lost claim'],
+  ['client-shop', 'idle workers', 'to be shipped'],
+  ['client-shop', 'false conflicts', 'was applied twice'],
+  ['client-shop', 'false rejections', 'was applied despite'],
+  ['client-shop', 'false condition failures', 'although its condition holds'],
+  ['client-shop', 'lost writes', 'was acknowledged, but not applied'],
+  ['client-shop', 'lost deletes', 'completed the jobs []'],
+  ['client-shop', 'empty prepared jobs', 'added the jobs []'],
   ['embedded hot-keys', 'stale reads', 'stale read'],
   ['shared-directory', 'lost writes', 'does not find', 'is lost'],
   ['shared-directory', 'false owners', 'without its lock', 'db.isOwner'],

@@ -17,6 +17,7 @@ import { Dispatch } from './client/queue-dispatch.ts';
 import { Restores } from './client/restores.ts';
 import { Schedules } from './client/scheduler.ts';
 import { Sessions } from './client/sessions.ts';
+import { Shop } from './client/shop.ts';
 import { Updates } from './client/updates.ts';
 import { Values } from './client/values.ts';
 import { Watches } from './client/watches.ts';
@@ -93,4 +94,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   balancerWorkload,
   fullDiskWorkload,
   embeddedFullDiskWorkload,
+  clientWorkload('client-shop', Shop, { sizes: [1, 3] }),
 ];
