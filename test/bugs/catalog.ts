@@ -7,6 +7,7 @@ import { budget } from './catalog/budget.ts';
 import { client } from './catalog/client.ts';
 import { deduplication } from './catalog/deduplication.ts';
 import { fleet } from './catalog/fleet.ts';
+import { include } from './catalog/include.ts';
 import { independent } from './catalog/independent.ts';
 import { leases } from './catalog/leases.ts';
 import { log } from './catalog/log.ts';
@@ -37,6 +38,7 @@ export const areas: ReadonlyMap<string, readonly Bug[]> = new Map(
     snapshots,
     quota,
     client,
+    include,
     budget,
     deduplication,
     fleet,
