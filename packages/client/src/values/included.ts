@@ -16,7 +16,8 @@ import type { SortedKeys } from './sorted-keys.ts';
 
 /**
  * A condition that was passed to {@link AtomicTransaction.include} does not hold, for example
- * because a lock was lost, so {@link atomically} did not commit.
+ * because a lock was lost, so {@link atomically} did not commit. With `retry: 'always'`, an earlier
+ * send of the same commit may have succeeded, and have ended the condition itself.
  */
 export class ConditionFailedError extends Error {
   static {
