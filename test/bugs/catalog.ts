@@ -18,6 +18,7 @@ import { readCache } from './catalog/read-cache.ts';
 import { readLeases } from './catalog/read-leases.ts';
 import { reads } from './catalog/reads.ts';
 import { recipes } from './catalog/recipes.ts';
+import { rowCache } from './catalog/row-cache.ts';
 import { sharedDirectory } from './catalog/shared-directory.ts';
 import { snapshots } from './catalog/snapshots.ts';
 import { standby } from './catalog/standby.ts';
@@ -43,6 +44,7 @@ export const areas: ReadonlyMap<string, readonly Bug[]> = new Map(
     deduplication,
     fleet,
     'read-cache': readCache,
+    'row-cache': rowCache,
     'read-leases': readLeases,
     recipes,
     backup,

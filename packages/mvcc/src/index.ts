@@ -4,7 +4,7 @@ export type { PinnedRead } from './pinned-read.ts';
 export { decodeMark, encodeMark, isTombstoneKey, parseRowKey, type Revision, rowKey } from './revision.ts';
 export { hasValidChecksum, recordBytesOf, recordOf, sealRecord, verifyChecksum } from './row-checksum.ts';
 export { type RowList, RowListEncoder, type WantedRows } from './row-list.ts';
-export type { LocateLimits, RangeRest, RowLocations } from './row-locations.ts';
+export type { LocateLimits, RangeRest, RowLocations, RowVersions } from './row-locations.ts';
 export { Store } from './store.ts';
 export {
   type Change,

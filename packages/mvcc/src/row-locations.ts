@@ -19,10 +19,16 @@ export interface LocateLimits {
   readonly sizeBytesMax: number;
 }
 
-/** The locations of a batch of rows. */
-export interface RowLocations {
+/** Identifies some rows. */
+export interface RowVersions {
   /** The main and sub revision of each row, as a flat list of pairs. */
   readonly revisions: readonly number[];
+  /** The version id of each row. */
+  readonly ids: readonly number[];
+}
+
+/** The locations of a batch of rows. */
+export interface RowLocations extends RowVersions {
   /** Total size of the rows. */
   readonly sizeBytes: number;
   /** The remainder of the range after this batch, or undefined at the end. */
@@ -38,6 +44,7 @@ export function locateRows(
   const { key, end, at, descending } = range;
   const { versions } = index;
   const revisions: number[] = [];
+  const ids: number[] = [];
   const most = range.limit > 0 ? range.limit : Number.POSITIVE_INFINITY;
   let count = 0;
   let sizeBytes = 0;
@@ -48,14 +55,15 @@ export function locateRows(
       return false;
     }
     revisions.push(versions.main(id), versions.sub(id));
+    ids.push(id);
     sizeBytes += versions.sizeBytes(id);
     return ++count < most;
   };
   const keys = { from: key, to: end, at };
   const stopped = descending ? index.descend(keys, visit, keysMax) : index.ascend(keys, visit, keysMax);
   const resumeAt = next ?? stopped;
-  if (resumeAt === undefined) return { revisions, sizeBytes, rest: undefined };
+  if (resumeAt === undefined) return { revisions, ids, sizeBytes, rest: undefined };
   const limit = range.limit > 0 ? most - count : 0;
   const rest = descending ? { ...range, end: `${resumeAt}\0`, limit } : { ...range, key: resumeAt, limit };
-  return { revisions, sizeBytes, rest };
+  return { revisions, ids, sizeBytes, rest };
 }

@@ -12,6 +12,7 @@ import {
   writeKeyValue,
 } from '@quorate/proto';
 import { revisionKeyLength, rowKey, writeRowKey } from './revision.ts';
+import type { RowCache } from './row-cache.ts';
 import { checksumBytes, RowReader, type StoredRow } from './row-checksum.ts';
 import type { Checksum } from './types.ts';
 
@@ -30,6 +31,7 @@ export interface ChunkSize {
 
 /** Reads and writes rows. */
 export class RowStore {
+  readonly cache: RowCache | undefined;
   readonly #backend: Backend;
   readonly #checksum: Checksum;
   readonly #reader: RowReader;
@@ -39,7 +41,8 @@ export class RowStore {
   readonly #keyStart = this.#keyBytes.subarray(0, revisionKeyLength - checksumBytes);
   readonly #tombstoneKeyStart = this.#keyBytes.subarray(0, revisionKeyLength + 1 - checksumBytes);
 
-  constructor(backend: Backend, checksum: Checksum) {
+  constructor(backend: Backend, checksum: Checksum, cache?: RowCache) {
+    this.cache = cache;
     this.#backend = backend;
     this.#checksum = checksum;
     this.#reader = new RowReader(checksum);
@@ -54,6 +57,15 @@ export class RowStore {
     const row = this.#backend.get(buckets.key, key, borrows);
     if (row === undefined) throw new CorruptionError('backend', 'row is missing for an indexed version', { main, sub });
     return this.#reader.verify(main, sub, false, row);
+  }
+
+  /** Like {@link read}, but through the cache. `id` is that of a version whose write transaction has ended. */
+  readCached(id: number, main: number, sub: number, borrows = false): Buffer {
+    const cached = this.cache?.get(id, main, sub);
+    if (cached !== undefined) return borrows ? cached : Buffer.from(cached);
+    const record = this.read(main, sub, borrows);
+    this.cache?.add(id, main, sub, record);
+    return record;
   }
 
   /** Builds the row of a put; its record is what {@link recordOf} returns. */

@@ -6,7 +6,7 @@
  * transaction is open at a time, with no await between write() and end().
  */
 import { type Backend, buckets, type PinnedRows } from '@quorate/backend';
-import { invariant, type Key, type LeaseId } from '@quorate/base';
+import { invariant, type Key, keyFromBytes, type LeaseId } from '@quorate/base';
 import { KeyValue, KvError } from '@quorate/proto';
 import { Compactor, compactionMarks, neverCompacted, readCompactionMarks } from './compaction.ts';
 import { CreateOrders } from './create-orders.ts';
@@ -21,6 +21,7 @@ import { type PinnedRead, StorePinnedRead } from './pinned-read.ts';
 import { RangeCounts } from './range-counts.ts';
 import { borrowRecord, type StoreParts, StoreReadTxn } from './read-txn.ts';
 import { encodeMark } from './revision.ts';
+import { RowCache, rowCacheBytesMin } from './row-cache.ts';
 import { RowStore } from './row-store.ts';
 import { scrub, scrubOthers } from './scrub.ts';
 import type {
@@ -57,7 +58,10 @@ export class Store {
 
   private constructor(options: StoreOptions, index: TreeIndex) {
     const { backend, checksum, clock, crash, logger, meter, onFatal } = options;
-    const rows = new RowStore(backend, checksum);
+    const { rowCacheBytes: capacityBytes = 0 } = options;
+    const isCurrent = (record: Buffer): boolean => this.#isCurrent(record);
+    const cache = capacityBytes < rowCacheBytesMin ? undefined : new RowCache({ capacityBytes, meter, isCurrent });
+    const rows = new RowStore(backend, checksum, cache);
     const metrics = new StoreMetrics(meter, this);
     const compaction = { ...compactionDefaults, ...options.compaction };
     const compactorParts = { backend, index, rows, clock, crash, logger, metrics, onFatal, options: compaction };
@@ -99,6 +103,11 @@ export class Store {
   /** The oldest readable revision, or -1 if the store was never compacted. */
   get compactRevision(): number {
     return this.#parts.compactRevision;
+  }
+
+  /** The memory that the row cache has allocated. */
+  get rowCacheSizeBytes(): number {
+    return this.#parts.rows.cache?.sizeBytes ?? 0;
   }
 
   /** Number of live keys. */
@@ -355,6 +364,13 @@ export class Store {
       rows: versions.size,
       durationMs: clock.nowMs() - startedMs,
     });
+  }
+
+  #isCurrent(record: Buffer): boolean {
+    const { key, modRevision } = KeyValue.decode(record);
+    const { index, currentRevision } = this.#parts;
+    const id = index.find(keyFromBytes(key), currentRevision);
+    return id !== none && index.versions.main(id) === modRevision;
   }
 
   #checkOpen(): void {

@@ -38,6 +38,7 @@ export type Tuning = Partial<
     | 'keptLogBytes'
     | 'quotaBackendBytes'
     | 'memoryBudgetBytes'
+    | 'rowCacheBytes'
     | 'maxTxnOps'
     | 'maxRequestBytes'
     | 'backendBatchIntervalMs'
@@ -270,6 +271,8 @@ function checkOptions(options: OpenOptions): void {
   }
   if (inMemory === true && dataDir !== undefined) throw new TypeError('dataDir and inMemory are mutually exclusive');
   if (inMemory === true && options.shared) throw new TypeError('shared requires dataDir instead of inMemory');
+  if (inMemory === true && options.tuning?.rowCacheBytes)
+    warnOnce('tuning.rowCacheBytes has no effect with inMemory, which needs no row cache');
   if (inMemory !== true && clock !== undefined) throw new TypeError('clock requires inMemory');
   if (clock !== undefined && typeof clock.after !== 'function')
     throw new TypeError('clock must be a clock, such as new TestClock()');
@@ -371,6 +374,7 @@ const tuningNames: OptionTable<Tuning> = {
   keptLogBytes: 'number',
   quotaBackendBytes: 'limit',
   memoryBudgetBytes: 'limit',
+  rowCacheBytes: 'number',
   maxTxnOps: 'number',
   maxRequestBytes: 'limit',
   backendBatchIntervalMs: 'number',
@@ -437,6 +441,7 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     ...(cluster === undefined ? standaloneDefaults : {}),
     ...(options.inMemory === true ? { walSegmentBytes: memorySegmentBytes } : {}),
     ...tuning,
+    ...(options.inMemory === true ? { rowCacheBytes: 0 } : {}),
     autoCompaction: autoCompaction === false ? undefined : autoCompaction,
     keepsLegacyHistory: options.tuning?.autoCompaction === undefined,
     compactOnNoSpace: autoCompaction !== false,

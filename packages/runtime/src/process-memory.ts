@@ -1,4 +1,5 @@
 /** Applies the memory budget setting to this process. */
+import { totalmem } from 'node:os';
 import type { Logger } from '@quorate/base';
 import { memoryLimitBytes, memoryUse, nodeClock } from '@quorate/base/node';
 import { MemberMemory } from '@quorate/server';
@@ -37,6 +38,12 @@ export function processMemory(budgetBytes: number, hasThread = false): MemberMem
   return new MemberMemory(nodeClock, { limitBytes, usedBytes, collect: collectGarbage, hasThread });
 }
 
+/** Returns the default capacity of an embedded member's row cache, for the setting `memoryBudgetBytes`. */
+export function rowCacheBytesDefault(budgetBytes = 0, availableBytes: number = availableMemoryBytes()): number {
+  const limitBytes = budgetBytes > 0 ? Math.min(budgetBytes, availableBytes) : availableBytes;
+  return Math.min(Math.floor(limitBytes / 64), 64 * 1024 * 1024);
+}
+
 /**
  * Returns the size in MiB of the young generation of a member's thread. V8 would let it grow to 192
  * MiB, as if the thread had the container to itself.
@@ -45,4 +52,8 @@ export function memberYoungGenerationMb(budgetBytes: number = Number.POSITIVE_IN
   const limitBytes = Math.min(budgetBytes, memoryLimitBytes() ?? Number.POSITIVE_INFINITY);
   // It consists of three spaces whose size is a power of two, and takes at most 5% of the limit.
   return [48, 24, 12].find((sizeMb) => 20 * sizeMb * 1024 * 1024 <= limitBytes) ?? 6;
+}
+
+function availableMemoryBytes(): number {
+  return Math.min(memoryLimitBytes() ?? Number.POSITIVE_INFINITY, totalmem());
 }

@@ -71,6 +71,7 @@ export const laterOptionNames: ReadonlySet<string> = new Set([
   'omitCredentials',
   'onCompleted',
   'readOnly',
+  'rowCacheBytes',
   'thread',
   'waitForQuorum',
   'waitForTimedOutHandlers',

@@ -20,6 +20,7 @@ export interface FixtureOptions {
   readonly compaction?: Partial<CompactionOptions>;
   readonly leases?: LeaseAttachments;
   readonly crash?: CrashPoints;
+  readonly rowCacheBytes?: number;
 }
 
 export class Fixture {
@@ -57,6 +58,7 @@ export class Fixture {
       leases: this.options.leases ?? noLeases,
       checksum: crc32c,
       compaction: this.options.compaction,
+      rowCacheBytes: this.options.rowCacheBytes,
       onFatal: (error) => this.fatals.push(error),
     };
     const opening = Store.open(options, known);

@@ -53,6 +53,7 @@ export function* encodeOnWorker(
   // Node.js delivers all waiting messages of a worker in one turn.
   yield;
   if (list === undefined) return [reader.encode(slice)];
+  if (!keysOnly) yield* read.view.cacheList(slice, list, sliceLimits);
   return fillGaps(list, revisions, (missing) => {
     const records = read.view.recordsAt(missing);
     return encodeRangePiece(keysOnly ? records.map(keyValueWithoutValue) : records);

@@ -5,7 +5,7 @@
  */
 import { RangeScan } from '@quorate/apply';
 import type { Steps } from '@quorate/base';
-import type { PinnedRead, RangeRest, RowLocations } from '@quorate/mvcc';
+import type { PinnedRead, RangeRest, RowLocations, RowVersions } from '@quorate/mvcc';
 import {
   emptyBytes,
   encodeRangeHead,
@@ -17,10 +17,8 @@ import {
   writeRangeRowHead,
 } from '@quorate/proto';
 
-/** Consecutive rows of a response. */
-export interface Slice {
-  /** The main and sub revision of each row that has yet to be read, as a flat list of pairs. */
-  readonly revisions: readonly number[];
+/** Consecutive rows of a response. Its revisions and ids are those of the rows that have yet to be read. */
+export interface Slice extends RowVersions {
   /** The rows that were read in order to select them, as for a sort or a filter. */
   readonly records?: readonly Buffer[];
   /** The total size of the records, plus four bytes for each. */
@@ -79,7 +77,8 @@ export class RangeReader {
     const isRead = this.#scan.step(sliceLimits);
     const records = this.#scan.take(rowsMax);
     this.isDone = isRead && this.#scan.readyCount === 0;
-    return { revisions: [], records, sizeBytes: records.reduce((sum, { length }) => sum + rowHeadBytes + length, 0) };
+    const sizeBytes = records.reduce((sum, { length }) => sum + rowHeadBytes + length, 0);
+    return { revisions: [], ids: [], records, sizeBytes };
   }
 
   /** Makes `locations` the current slice, so that the next one follows it. */
@@ -100,8 +99,8 @@ export class RangeReader {
     return this.request.keysOnly ? Buffer.from(bytes) : bytes;
   }
 
-  /** Verifies each row, copies it from the store into `target`, and returns the end offset. */
-  encodeInto({ revisions, records }: Slice, target: Buffer, start: number): number {
+  /** Copies each verified row from the store or its cache into `target`, and returns the end offset. */
+  encodeInto(slice: Slice, target: Buffer, start: number): number {
     const { keysOnly } = this.request;
     let at = start;
     const append = (stored: Buffer): void => {
@@ -111,8 +110,8 @@ export class RangeReader {
       target.set(record, at);
       at += record.length;
     };
-    records?.forEach(append);
-    this.#view.borrowRecordsAt(revisions, append);
+    slice.records?.forEach(append);
+    this.#view.borrowRecordsAt(slice, append);
     return at;
   }
 

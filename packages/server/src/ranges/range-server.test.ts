@@ -79,12 +79,14 @@ function counting(view: ReadTxn): ReadTxn {
 
 function pin(): Omit<PinnedRead, 'recordsAt'> {
   const view = store.pin();
-  const borrowRecordsAt: PinnedRead['borrowRecordsAt'] = (revisions, visit) => {
-    rowsRead[rowsRead.length - 1]! += revisions.length / 2;
-    view.borrowRecordsAt(revisions, visit);
+  const borrowRecordsAt: PinnedRead['borrowRecordsAt'] = (rows, visit) => {
+    rowsRead[rowsRead.length - 1]! += rows.ids.length;
+    view.borrowRecordsAt(rows, visit);
   };
   return Object.assign(counting(view), {
     borrowRecordsAt,
+    areCached: view.areCached.bind(view),
+    cacheList: view.cacheList.bind(view),
     locate: view.locate.bind(view),
     release: () => view.release(),
   });

@@ -189,7 +189,8 @@ export class RangeServer {
     for (let bytes = 0; ; yield) {
       const { rest } = reader;
       const slice = reader.select();
-      const long = reader.isDone ? undefined : threads && rest && selectForWorker(reader, read, threads, rest);
+      const staysHere = reader.isDone || read.view.areCached(slice);
+      const long = staysHere ? undefined : threads && rest && selectForWorker(reader, read, threads, rest);
       reserved?.reserve(bytes + reader.sorterBytes, 'growing');
       if (reader.isDone && bytes === 0 && long === undefined) return reader.encode(slice, head, reader.tail());
       if ((long ?? slice).sizeBytes > 0) {

@@ -1,0 +1,176 @@
+/**
+ * Keeps verified records by version, so that reading one again needs neither a lookup in the backend
+ * nor a checksum. See docs/internals/row-cache.md for the invariants.
+ *
+ * Entries are appended to a ring of chunks. A table has the location of each, in the slot of its
+ * version's id. Ids are reused and share slots, so only the revision in an entry identifies it.
+ */
+import type { Counter, Meter } from '@quorate/base';
+
+export interface RowCacheOptions {
+  /** The most memory that the ring and its table take together. At least {@link rowCacheBytesMin}. */
+  readonly capacityBytes: number;
+  readonly meter: Meter;
+  /** Returns whether a record is still the newest version of its key. */
+  readonly isCurrent: (record: Buffer) => boolean;
+}
+
+interface Chunk {
+  readonly bytes: Buffer;
+  readonly view: DataView;
+  /** Increases whenever the chunk is reused, which invalidates the slots that point into it. Never 0. */
+  generation: number;
+}
+
+export const rowCacheBytesMin = 1_024;
+
+/** Locations in the ring are 32-bit integers. */
+const capacityBytesMax = 2 ** 31;
+/** Log2 of 256 KiB. */
+const chunkShiftMax = 18;
+const recordBytesMax = 8 * 1024;
+/** An entry starts with its main revision (8 bytes), its sub revision and the size of its record (4 each). */
+const headBytes = 16;
+/** A slot has the generation of a chunk, and a location in the ring. */
+const slotBytes = 8;
+const capacityBytesPerSlot = 128;
+/** A ring that is still growing gets more slots per byte, because a collision would only make it grow further. */
+const ringBytesPerSlot = 32;
+const samplesPerChunk = 16;
+const cacheLineBytes = 64;
+const prefetchedBytes = 5 * cacheLineBytes;
+
+export class RowCache {
+  readonly #isCurrent: RowCacheOptions['isCurrent'];
+  readonly #hits: Counter;
+  readonly #misses: Counter;
+  readonly #chunkShift: number;
+  readonly #chunkBytes: number;
+  readonly #chunksMax: number;
+  readonly #slotsMax: number;
+  readonly #chunks: Chunk[] = [];
+  /** Two words per slot. The number of slots is a power of two. */
+  #slots = new Uint32Array(2);
+  /** The index of the chunk that is being filled, or -1 before the first entry. */
+  #open = -1;
+  /** The end of that chunk's entries. */
+  #end = 0;
+
+  constructor({ capacityBytes: wanted, meter, isCurrent }: RowCacheOptions) {
+    const capacityBytes = Math.min(wanted, capacityBytesMax);
+    this.#isCurrent = isCurrent;
+    this.#chunkShift = Math.min(Math.floor(Math.log2(capacityBytes / 8)), chunkShiftMax);
+    this.#chunkBytes = 1 << this.#chunkShift;
+    this.#slotsMax = 1 << Math.floor(Math.log2(capacityBytes / capacityBytesPerSlot));
+    this.#chunksMax = Math.floor((capacityBytes - this.#slotsMax * slotBytes) / this.#chunkBytes);
+    this.#hits = meter.counter({ name: 'quorate_row_cache_hits_total', help: 'Rows that the row cache served.' });
+    this.#misses = meter.counter({
+      name: 'quorate_row_cache_misses_total',
+      help: 'Rows that were read from the store because the row cache lacked them.',
+    });
+    const size = { name: 'quorate_row_cache_size_bytes', help: 'Memory that the row cache has allocated.' };
+    meter.observedGauge(size, () => this.sizeBytes);
+  }
+
+  /** The memory that has been allocated. Never decreases. */
+  get sizeBytes(): number {
+    return this.#open < 0 ? 0 : this.#chunks.length * this.#chunkBytes + this.#slots.byteLength;
+  }
+
+  /** Returns a record, which is valid until the next {@link add}, and counts the hit. */
+  get(id: number, main: number, sub: number): Buffer | undefined {
+    const record = this.peek(id, main, sub);
+    if (record !== undefined) this.#hits.add();
+    return record;
+  }
+
+  /** Like {@link get}, without counting. */
+  peek(id: number, main: number, sub: number): Buffer | undefined {
+    const slot = this.#slotOf(id);
+    const location = this.#slots[slot + 1]!;
+    const chunk = this.#chunks[location >>> this.#chunkShift];
+    if (chunk === undefined || chunk.generation !== this.#slots[slot]) return undefined;
+    const at = location & (this.#chunkBytes - 1);
+    const { view } = chunk;
+    if (view.getFloat64(at, true) !== main || view.getUint32(at + 8, true) !== sub) return undefined;
+    return recordAt(chunk, at);
+  }
+
+  /**
+   * Touches the start of each entry, so that the CPU waits for all of their cache misses together. The
+   * result only keeps the compiler from removing the reads.
+   */
+  prefetch(ids: readonly number[]): number {
+    let sum = 0;
+    for (let i = 0; i < ids.length; i++) {
+      const location = this.#slots[this.#slotOf(ids[i]!) + 1]!;
+      const bytes = this.#chunks[location >>> this.#chunkShift]?.bytes;
+      if (bytes === undefined) break;
+      const start = location & (this.#chunkBytes - 1);
+      const end = Math.min(start + prefetchedBytes, this.#chunkBytes);
+      for (let at = start; at < end; at += cacheLineBytes) sum += bytes[at]!;
+    }
+    return sum;
+  }
+
+  /** Copies a verified record that was read from the store, unless it is too large, and counts the miss. */
+  add(id: number, main: number, sub: number, record: Buffer): void {
+    this.#misses.add();
+    const entryBytes = headBytes + record.length;
+    if (record.length > recordBytesMax || entryBytes > this.#chunkBytes) return;
+    if (this.#open < 0 || this.#end + entryBytes > this.#chunkBytes) this.#openChunk();
+    const { bytes, view, generation } = this.#chunks[this.#open]!;
+    const at = this.#end;
+    view.setFloat64(at, main, true);
+    view.setUint32(at + 8, sub, true);
+    view.setUint32(at + 12, record.length, true);
+    bytes.set(record, at + headBytes);
+    this.#end += entryBytes;
+    const slot = this.#slotOf(id);
+    this.#slots[slot] = generation;
+    this.#slots[slot + 1] = (this.#open << this.#chunkShift) | at;
+  }
+
+  /** Returns the index of the slot's first word. */
+  #slotOf(id: number): number {
+    return (id << 1) & (this.#slots.length - 1);
+  }
+
+  #openChunk(): void {
+    if (this.#open < 0 || !this.#isMostlySuperseded()) this.#open = (this.#open + 1) % this.#chunksMax;
+    this.#end = 0;
+    const chunk = this.#chunks[this.#open];
+    if (chunk === undefined) this.#grow();
+    else chunk.generation++;
+  }
+
+  /** Samples the open chunk. Keys that are read as they change would otherwise fill the ring with their history. */
+  #isMostlySuperseded(): boolean {
+    const chunk = this.#chunks[this.#open]!;
+    const stepBytes = this.#chunkBytes / samplesPerChunk;
+    let balance = 0;
+    for (let at = 0, sampleAt = 0; at < this.#end; at += headBytes + chunk.view.getUint32(at + 12, true)) {
+      if (at < sampleAt) continue;
+      balance += this.#isCurrent(recordAt(chunk, at)) ? -3 : 1;
+      sampleAt = at + stepBytes;
+    }
+    return balance >= 0;
+  }
+
+  #grow(): void {
+    const bytes = Buffer.allocUnsafeSlow(this.#chunkBytes);
+    this.#chunks.push({ bytes, view: new DataView(bytes.buffer, bytes.byteOffset, bytes.length), generation: 1 });
+    const slotCount = Math.min((this.#chunks.length * this.#chunkBytes) / ringBytesPerSlot, this.#slotsMax);
+    while (this.#slots.length / 2 < slotCount) {
+      // Each id moves to one of the two copies of its slot.
+      const doubled = new Uint32Array(2 * this.#slots.length);
+      doubled.set(this.#slots);
+      doubled.set(this.#slots, this.#slots.length);
+      this.#slots = doubled;
+    }
+  }
+}
+
+function recordAt({ bytes, view }: Chunk, at: number): Buffer {
+  return bytes.subarray(at + headBytes, at + headBytes + view.getUint32(at + 12, true));
+}
