@@ -1,4 +1,7 @@
 /** Checks that the cache adapters apply unawaited writes in the order of their calls, on a real member. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { KvError } from '@quorate/proto';
 import { open, type Quorate } from '@quorate/quorate';
 import { KeyvStore } from '@quorate/recipes/keyv';
@@ -27,10 +30,23 @@ const adapters: Record<string, (db: Quorate) => Adapter> = {
   },
 };
 
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
+
 async function openMember(tuning = {}): Promise<Quorate> {
-  const db = await open({ inMemory: true, tuning, logger: { debug() {}, info() {}, warn() {}, error() {} } });
+  const db = await open({ inMemory: true, tuning, logger });
   onTestFinished(() => db.close());
   return db;
+}
+
+/** Holds back the next lease grant until the returned function is called. */
+function stallNextGrant({ lease }: Quorate): () => void {
+  const grant = lease.grant.bind(lease);
+  let resume!: () => void;
+  const resumed = new Promise<void>((resolve) => {
+    resume = resolve;
+  });
+  vi.spyOn(lease, 'grant').mockImplementationOnce((...args) => resumed.then(() => grant(...args)));
+  return resume;
 }
 
 describe.for(Object.entries(adapters))('%s', ([, adapterOf]) => {
@@ -73,6 +89,46 @@ describe.for(Object.entries(adapters))('%s', ([, adapterOf]) => {
     void store.set('k', 'first', 19_000);
     await store.set('k', 'second', 19_000);
     expect(await store.get('k')).toBe('second');
+  });
+
+  test('a stalled grant delays no other write', async () => {
+    const db = await openMember();
+    const store = adapterOf(db);
+    await store.set('deleted', 'old');
+    const resume = stallNextGrant(db);
+    const stalled = store.set('k', 'old', 19_000);
+    await Promise.all([store.set('plain', 'new'), store.set('ttl', 'new', 19_000), store.delete('deleted')]);
+    await store.set('k', 'new', 19_000);
+    resume();
+    await stalled;
+    const values = await Promise.all(['k', 'plain', 'ttl', 'deleted'].map((key) => store.get(key)));
+    expect(values).toEqual(['new', 'new', 'new', undefined]);
+    // The lease of the skipped set is revoked.
+    expect((await db.lease.list()).leases).toHaveLength(2);
+  });
+
+  test.for(['k', 'other'])('closing the member keeps a delete that follows a set of %s', async (key) => {
+    const dataDir = mkdtempSync(join(tmpdir(), 'quorate-adapter-order-'));
+    onTestFinished(() => rmSync(dataDir, { recursive: true }));
+    const db = await open({ dataDir, logger });
+    const store = adapterOf(db);
+    await store.set('k', 'old');
+    const resume = stallNextGrant(db);
+    const calls = Promise.allSettled([store.set(key, 'new', 19_000), store.delete('k')]);
+    await new Promise(setImmediate);
+    await db.close();
+    resume();
+    await calls;
+    const reopened = await open({ dataDir, logger });
+    onTestFinished(() => reopened.close());
+    expect(await adapterOf(reopened).get('k')).toBeUndefined();
+  });
+
+  test('a set is stored if the write that overtook it fails', async () => {
+    const store = adapterOf(await openMember());
+    const results = await Promise.allSettled([store.set('k', 'small', 19_000), store.set('k', 'x'.repeat(3_000_000))]);
+    expect(results).toMatchObject([{ status: 'fulfilled' }, { reason: { code: 'requestTooLarge' } }]);
+    expect(await store.get('k')).toBe('small');
   });
 
   test('a delete succeeds in a full store while sets are being rejected', async () => {

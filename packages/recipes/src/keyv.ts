@@ -27,8 +27,9 @@ const prefix = 'keyv/';
 /**
  * Stores the values of a `Keyv` for all processes. With Keyv 5, use one store per namespace.
  *
- * A store sends its writes in the order of the calls, including those with a TTL. They take effect
- * in that order if its handle keeps the write order, which a `Client` with several endpoints does not.
+ * One store applies its own writes of a key in call order, even with a TTL, if its handle keeps the
+ * write order, which a `Client` with several endpoints does not. A write with a TTL is skipped if a
+ * later one overtakes it and succeeds, so a watcher may not see its value.
  *
  * Differences from the in-memory store:
  *
@@ -107,7 +108,7 @@ export class KeyvStore extends EventEmitter {
     const stored = (scope?.values ?? prefix) + key;
     if (seconds > 0 && seconds <= ttlMax)
       await this.#writes.sendWithTtl(stored, seconds, (lease) => this.#db.kv.put(stored, value, { lease }));
-    else await this.#writes.send(() => this.#db.text.put(stored, value));
+    else await this.#writes.send(stored, () => this.#db.text.put(stored, value));
     // A legacy value would reappear when the new one expires.
     if (scope !== undefined) await this.#db.text.delete(prefix + key);
     return true;
@@ -121,9 +122,9 @@ export class KeyvStore extends EventEmitter {
   /** Deletes a key. Returns whether it existed. */
   async delete(key: string): Promise<boolean> {
     const scope = this.#scopeOf(key);
-    if (scope === undefined) return this.#writes.send(() => this.#db.text.delete(prefix + key));
+    if (scope === undefined) return this.#writes.send(prefix + key, () => this.#db.text.delete(prefix + key));
     const success = [op.delete(scope.values + key), op.delete(prefix + key)];
-    const { responses } = await this.#writes.send(() => this.#db.kv.txn({ success }));
+    const { responses } = await this.#writes.send(scope.values + key, () => this.#db.kv.txn({ success }));
     return responses.some(({ responseDeleteRange }) => responseDeleteRange?.deleted === 1);
   }
 
@@ -140,7 +141,7 @@ export class KeyvStore extends EventEmitter {
     }
     const scope = this.namespace ? unprefixedScope(this.namespace) : undefined;
     const prefixes = [prefixOf(this.namespace), ...(scope === undefined ? [] : [scope.values])];
-    await this.#writes.send(() => Promise.all(prefixes.map((one) => deletePrefix(this.#db, one))));
+    await this.#writes.sendClear(prefixes, () => Promise.all(prefixes.map((one) => deletePrefix(this.#db, one))));
     if (scope === undefined) return;
     const { kvs } = await this.#db.kv.get(prefix, { prefix: true, keysOnly: true, limit: 1 });
     if (kvs.length === 0) return;

@@ -30,8 +30,9 @@ const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'numbe
  * Stores the items of an `unstorage` for all processes. Its `watch` reports changes from every
  * process. An item is not returned after its TTL, even if the cluster was down during that time.
  *
- * A driver sends its writes in the order of the calls, including those with a TTL. They take effect
- * in that order if its handle keeps the write order, which a `Client` with several endpoints does not.
+ * One driver applies its own writes of a key in call order, even with a TTL, if its handle keeps the
+ * write order, which a `Client` with several endpoints does not. A write with a TTL is skipped if a
+ * later one overtakes it and succeeds, so a watcher may not see its value.
  *
  * An item with a TTL takes a second key, for its deadline. A user without permission for that key
  * gets a warning, its items expire like plain keys, and later writes can overtake them. Do not nest

@@ -75,12 +75,13 @@ export class StoredItems {
   /** Writes an item, which is permanent without a `ttl` in seconds. */
   async put(key: string, value: string | Uint8Array, ttl: number | undefined): Promise<void> {
     const { kv, clock } = this.#db;
-    if (ttl === undefined) return void (await this.#writes.send(() => kv.put(this.prefix + key, value)));
+    const stored = this.prefix + key;
+    if (ttl === undefined) return void (await this.#writes.send(stored, () => kv.put(stored, value)));
     checkValueTtl(ttl);
     // As in Redis, an item outlasts the last millisecond of its TTL, because the clock rounds down.
     const deadlineMs = Math.floor(clock.wallMs() + ttl * 1_000) + 1;
-    await this.#writes.sendWithTtl(this.prefix + key, ttl, async (lease) => {
-      const putItem = op.put(this.prefix + key, value, { lease });
+    await this.#writes.sendWithTtl(stored, ttl, async (lease) => {
+      const putItem = op.put(stored, value, { lease });
       try {
         await kv.txn({ success: [putItem, op.put(this.#deadlinePrefix + key, `${deadlineMs}`, { lease })] });
         this.#expectsDeadlines = true;
@@ -93,12 +94,12 @@ export class StoredItems {
   }
 
   async delete(key: string): Promise<void> {
-    await this.#writes.send(() => this.#db.kv.delete(this.prefix + key));
+    await this.#writes.send(this.prefix + key, () => this.#db.kv.delete(this.prefix + key));
     await this.#deleteDeadlines(key, {});
   }
 
   async clear(base: string): Promise<void> {
-    await this.#writes.send(() => deletePrefix(this.#db, this.prefix + base));
+    await this.#writes.sendClear([this.prefix + base], () => deletePrefix(this.#db, this.prefix + base));
     await this.#deleteDeadlines(base, { prefix: true });
   }
 
