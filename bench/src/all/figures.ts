@@ -37,7 +37,7 @@ export type StepName = keyof StepRows;
 export type Figures = { readonly [Name in StepName]?: Measurement<StepRows[Name]> };
 
 /** These steps can be published without a full run. Their tables then name their own origin. */
-export const standaloneSteps: readonly StepName[] = ['typed-calls', 'page-growth', 'mtls'];
+export const standaloneSteps: readonly StepName[] = ['one-member', 'typed-calls', 'page-growth', 'mtls'];
 
 /** What was measured, and where. */
 export interface Origin {
@@ -73,9 +73,14 @@ export function reusableSteps(figures: Figures, origin: Origin): Figures {
   return Object.fromEntries(steps.filter(([, step]) => difference(step.origin, origin) === undefined && isIdle(step)));
 }
 
+/** Returns the steps that only a full run can publish. */
+export function fullRunSteps(figures: Figures): [name: string, step: Measurement][] {
+  return Object.entries<Measurement>(figures).filter(([name]) => !standaloneSteps.includes(name as StepName));
+}
+
 /** Throws unless all steps have the same origin, except for the standalone ones. */
 export function checkOneOrigin(figures: Figures): void {
-  const steps = Object.entries<Measurement>(figures).filter(([name]) => !standaloneSteps.includes(name as StepName));
+  const steps = fullRunSteps(figures);
   for (const [name, { origin }] of steps) {
     const [firstName, first] = steps[0]!;
     const found = difference(first.origin, origin);

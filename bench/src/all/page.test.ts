@@ -62,6 +62,18 @@ test('names the commit of a standalone step from another run, and judges its dri
   expect(withTables(page, { load, mtls: load })).not.toContain('separately');
 });
 
+test('attributes only the comparison with SQLite to its later run, although it is the first step', () => {
+  const later = step({ origin: { ...origin, commit: '5678ef90' } });
+  const figures = { 'one-member': later, load: step(), 'typed-calls': later };
+  const commitsIn = (name: string) => withTables(`<!-- ${name} -->\n<!-- /${name} -->`, figures).match(/commit \w+/g);
+  expect(['conditions', 'load', 'one-member', 'headline'].map(commitsIn)).toEqual([
+    ['commit abcd1234'],
+    null,
+    ['commit 5678ef90'],
+    ['commit 5678ef90'],
+  ]);
+});
+
 test('rejects results from a busy host', () => {
   expect(() => checkIdleHost({ load: step({ othersShare: 0.1 }) })).not.toThrow();
   expect(() => checkIdleHost({ load: step({ othersShare: 0.37 }) })).toThrow(

@@ -18,7 +18,15 @@ import { formatReads } from '../reads/report.ts';
 import { formatRestarts } from '../restarts/report.ts';
 import { formatSteadyMemory } from '../steady-memory/report.ts';
 import { baselineOf, hasDrifted } from './drift.ts';
-import { checkOneOrigin, difference, type Figures, type Measurement, type StepName, type StepRows } from './figures.ts';
+import {
+  checkOneOrigin,
+  difference,
+  type Figures,
+  fullRunSteps,
+  type Measurement,
+  type StepName,
+  type StepRows,
+} from './figures.ts';
 import { formatHeadline } from './headline.ts';
 
 /** The results file and the pages that contain tables, relative to the repository root. */
@@ -31,7 +39,7 @@ const notMeasured = 'Not measured yet: run `npm run bench -- all`.';
 const driftNote = "The host's speed drifted during this measurement, so do not compare it with other tables.";
 
 const generators: Readonly<Record<string, Generator>> = {
-  headline: formatHeadline,
+  headline,
   'one-member': tableOf('one-member', formatOneMember),
   callers: tableOf('callers', formatCallers),
   'queue-workers': tableOf('queue-workers', formatQueueWorkers),
@@ -76,14 +84,24 @@ export function writePages(figures: Figures, directory: string): void {
   }
 }
 
+function headline(figures: Figures): string {
+  const separate = [figures['one-member'], figures['typed-calls']].filter((step) => step && isSeparate(figures, step));
+  const runs = [...new Set(separate.map((step) => describeRun(step!)))];
+  const note = runs.length === 0 ? '' : `\n\nThe ratios to SQLite were measured separately ${runs.join(', and ')}.`;
+  return formatHeadline(figures) + note;
+}
+
 function tableOf<Name extends StepName>(step: Name, format: (rows: readonly StepRows[Name][]) => string): Generator {
   return (figures) => {
     const measurement: Measurement<StepRows[Name]> | undefined = figures[step];
     if (measurement === undefined) return notMeasured;
     const table = withDriftNote(format(measurement.rows), figures, measurement);
-    const isSeparate = difference(Object.values<Measurement>(figures)[0]!.origin, measurement.origin) !== undefined;
-    return isSeparate ? `${table}\n\nMeasured separately ${describeRun(measurement)}.` : table;
+    return isSeparate(figures, measurement) ? `${table}\n\nMeasured separately ${describeRun(measurement)}.` : table;
   };
+}
+
+function isSeparate(figures: Figures, { origin }: Measurement): boolean {
+  return fullRunSteps(figures).some(([, step]) => difference(step.origin, origin) !== undefined);
 }
 
 function withDriftNote(table: string, figures: Figures, step: Measurement): string {
@@ -92,7 +110,7 @@ function withDriftNote(table: string, figures: Figures, step: Measurement): stri
 }
 
 function conditions(figures: Figures): string {
-  const [first] = Object.values<Measurement>(figures);
+  const first = fullRunSteps(figures)[0]?.[1];
   if (first === undefined) return notMeasured;
   const { etcd, redis } = first.origin.versions;
   return `Measured with \`npm run bench -- all\` ${describeRun(first)}, etcd ${etcd} and Redis ${redis}.`;

@@ -1,4 +1,5 @@
 /** The steps of `npm run bench -- all`. */
+import { cachedRowCount, uncachedRowCount } from '../one-member/report.ts';
 import type { StepName } from './figures.ts';
 
 export interface Step {
@@ -42,7 +43,9 @@ export const steps: Readonly<Record<StepName, Step>> = {
   pauses: { commands: ['pauses --rounds 1 --members 1'], smoke: '--while none' },
   'typed-calls': {
     commands: [
-      'one-member --operations json-get,get-many,map-10,map-10000,put-ttl,update,atomically,put-all --callers 1 --keys 200000',
+      'one-member --operations json-get,get-many,put-ttl,update,atomically,put-all --callers 1 --keys 200000',
+      `one-member --operations map-10,map-10000 --callers 1 --keys ${cachedRowCount}`,
+      `one-member --operations map-10,map-10000 --callers 1 --keys ${uncachedRowCount}`,
     ],
     smoke: '--keys 10000 --rounds 1 --seconds 0.1 --warm-up 0.05',
   },

@@ -3,7 +3,7 @@
  * callers on random keys for each turn that its parent requests.
  */
 import { existsSync } from 'node:fs';
-import { createData, type Operation, operations, pick } from './operations.ts';
+import { createData, type Operation, operations, pick, shuffled } from './operations.ts';
 import { openStore, type Store, type StoreOptions } from './stores.ts';
 
 export type CallerOptions = StoreOptions & { readonly keyCount: number; readonly valueBytes: number };
@@ -24,7 +24,8 @@ export interface TurnResult {
 const options = JSON.parse(process.argv[2]!) as CallerOptions;
 const data = createData(options.keyCount, options.valueBytes);
 const { keys, texts } = data;
-const keysPerWrite = 10_000;
+/** In random order, each write rewrites most pages of a B-tree, so smaller ones would load slowly. */
+const keysPerWrite = 100_000;
 const opened = openAndFill();
 
 process.on('message', async (turn: Turn) => process.send!(await run(await opened, turn)));
@@ -34,8 +35,10 @@ process.on('disconnect', () => process.exit());
 async function openAndFill(): Promise<Store> {
   const isNew = !existsSync(options.dataDir);
   const store = await openStore(options);
-  for (let at = 0; isNew && at < keys.length; at += keysPerWrite)
-    await store.putAll(keys.slice(at, at + keysPerWrite).map((key) => [key, pick(texts)]));
+  // Sorted keys would give the rows of a range consecutive revisions, which is a member's best case.
+  const missing = isNew ? shuffled(keys) : [];
+  for (let at = 0; at < missing.length; at += keysPerWrite)
+    await store.putAll(missing.slice(at, at + keysPerWrite).map((key) => [key, pick(texts)]));
   // Puts pay for invalidating the read cache only after the first get.
   await store.get(keys[0]!);
   return store;

@@ -2,12 +2,14 @@
  * Compares the calls of one embedded member, with and without `thread`, with
  * `node:sqlite` and with plain lmdb. All of them sync a put to disk before it completes. Each store
  * has its own process, and they alternate in short turns. Results are medians over the rounds.
+ * All stores load their keys in the same random order. Tuned SQLite has an exclusive lock and a memory map.
  *
  *   npm run bench -- one-member [--operations get,put] [--callers 1,100] [--keys 10000] [--rounds 7]
  *     [--seconds 0.3] [--warm-up 1] [--directory DIR] [--output DIR]
  *
  * It needs Node.js 22.13 or later. `--seconds` is the length of a turn, and `--warm-up` is in seconds
  * per store and load. Gets of 10,000 keys hit the read cache, and gets of a million keys miss it.
+ * The rows of 100,000 keys fit in the row cache, and those of 550,000 take about 2.5 times its size.
  *
  * get and put call `text.get` and `text.put`. Further operations, which run without lmdb, are json-get,
  * get-many, map-10, map-10000, put-ttl, update, atomically and put-all.
@@ -63,7 +65,7 @@ process.stdout.write(`${formatOneMember(rows)}\n\nwritten to ${writeResults(valu
 
 function start(name: StoreName): Caller {
   const common = { dataDir: join(directory, name), keyCount, valueBytes: 256 };
-  if (name === 'sqlite' || name === 'lmdb') return new Caller({ ...common, store: name });
+  if (name !== 'quorate' && name !== 'thread') return new Caller({ ...common, store: name });
   return new Caller({ ...common, store: 'quorate', library, thread: name === 'thread' });
 }
 

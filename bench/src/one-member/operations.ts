@@ -1,4 +1,5 @@
 /** The calls that the benchmarks of in-process stores measure. */
+import { SeededRandom } from '@quorate/base';
 import type { Store } from './stores.ts';
 
 type Read = 'get' | 'json-get' | 'get-many' | 'map-10' | 'map-10000';
@@ -65,6 +66,17 @@ export function createData(keyCount: number, valueBytes: number): Data {
     return padding < 0 ? String(id).padEnd(valueBytes) : JSON.stringify({ ...user, note: 'v'.repeat(padding) });
   });
   return { keys, texts, values: texts.map((text) => JSON.parse(text)) };
+}
+
+/** Returns the keys in a random order that is the same in every process. */
+export function shuffled(keys: readonly string[]): string[] {
+  const random = new SeededRandom(1);
+  const result = [...keys];
+  for (let i = result.length - 1; i > 0; i--) {
+    const other = random.below(i + 1);
+    [result[i], result[other]] = [result[other]!, result[i]!];
+  }
+  return result;
 }
 
 export function pick<Item>(items: readonly Item[]): Item {

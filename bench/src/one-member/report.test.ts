@@ -19,3 +19,12 @@ test('reports cache hits and cache misses in separate rows', () => {
     '| get of 1,000,000 keys (cache misses), 100 callers | 300/s (3.00×) | 200/s (2.00×) | 100/s |',
   ]);
 });
+
+test('names the size of the store for lists, and compares tuned SQLite with the default one', () => {
+  const rates = { quorate: [50], sqlite: [100], 'tuned-sqlite': [140] };
+  expect(formatOneMember([{ operation: 'map-10', callers: 1, keyCount: 550_000, rates }]).split('\n')).toEqual([
+    '| one member | quorate | `node:sqlite` | tuned SQLite |',
+    '| --- | --- | --- | --- |',
+    '| `map` of 10 keys among 550,000, one caller | 50/s (0.50×) | 100/s | 140/s (1.40×) |',
+  ]);
+});

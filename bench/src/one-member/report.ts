@@ -4,13 +4,17 @@ import { markdownTable, median } from '../common/report.ts';
 import type { Turn } from './caller-process.ts';
 import { operations } from './operations.ts';
 
-export const stores = ['quorate', 'thread', 'sqlite', 'lmdb'] as const;
+export const stores = ['quorate', 'thread', 'sqlite', 'tuned-sqlite', 'lmdb'] as const;
 export type StoreName = (typeof stores)[number];
 
 /** The default number of keys. All of them fit in the read cache. */
 export const cachedKeyCount = 10_000;
 /** With this many keys, nearly all gets miss the read cache. */
 export const uncachedKeyCount = 1_000_000;
+/** The rows of this many keys fit in the row cache, which serves lists. */
+export const cachedRowCount = 100_000;
+/** The rows of this many keys take about 2.5 times the row cache's default size. */
+export const uncachedRowCount = 550_000;
 
 export type Load = Omit<Turn, 'durationMs'>;
 
@@ -24,6 +28,7 @@ const titles: Readonly<Record<StoreName, string>> = {
   quorate: 'quorate',
   thread: 'with `thread`',
   sqlite: '`node:sqlite`',
+  'tuned-sqlite': 'tuned SQLite',
   lmdb: 'plain lmdb',
 };
 
@@ -45,7 +50,9 @@ export function ratioToSqlite({ rates }: Pick<OneMemberRow, 'rates'>, store: Sto
 }
 
 function describeKeys(operation: Load['operation'], keyCount: number | undefined): string {
-  if (operation !== 'get' || keyCount === undefined) return '';
+  if (keyCount === undefined) return '';
+  if (operation.startsWith('map-')) return ` among ${count(keyCount)}`;
+  if (operation !== 'get') return '';
   const outcome = keyCount <= cachedKeyCount ? ' (cache hits)' : keyCount >= uncachedKeyCount ? ' (cache misses)' : '';
   return ` of ${count(keyCount)} keys${outcome}`;
 }

@@ -4,7 +4,9 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
-export type StoreOptions = MemberOptions | { readonly store: 'sqlite' | 'lmdb'; readonly dataDir: string };
+export type StoreOptions =
+  | MemberOptions
+  | { readonly store: 'sqlite' | 'tuned-sqlite' | 'lmdb'; readonly dataDir: string };
 
 interface MemberOptions {
   readonly store: 'quorate';
@@ -54,7 +56,9 @@ export interface SqliteModule {
 export async function openStore(options: StoreOptions): Promise<Store> {
   if (options.store === 'quorate') return openMember(options);
   mkdirSync(options.dataDir, { recursive: true });
-  return options.store === 'sqlite' ? openSqlite(options.dataDir) : openLmdb(options.dataDir);
+  return options.store === 'lmdb'
+    ? openLmdb(options.dataDir)
+    : openSqlite(options.dataDir, options.store === 'tuned-sqlite');
 }
 
 /** Throws if this version of Node.js has no `node:sqlite`. */
@@ -93,8 +97,10 @@ async function openMember(options: MemberOptions): Promise<Store> {
   };
 }
 
-function openSqlite(dataDir: string): Store {
+function openSqlite(dataDir: string, isTuned: boolean): Store {
   const db = new (loadSqlite().DatabaseSync)(join(dataDir, 'db'));
+  // A member also locks its directory and maps its store. Without the lock, every read takes file locks.
+  if (isTuned) db.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA mmap_size = 2000000000');
   // The default page cache of 2 MB would be smaller than the data.
   db.exec(`
     PRAGMA journal_mode = WAL;
