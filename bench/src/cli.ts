@@ -25,7 +25,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['queue-workers', { summary: 'throughput and cost of a job as a queue gets more workers, compared with BullMQ' }],
   ['pubsub', { summary: 'throughput and latency of pub/sub, compared with Redis' }],
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
-  ['pauses', { summary: 'put latency during compaction, defragmentation and backups' }],
+  ['pauses', { summary: "put latency during compaction, defragmentation, backups and a follower's catch-up" }],
   ['auto-defrag', { summary: 'duration, memory and put latency of an automatic defragmentation' }],
   ['restarts', { summary: 'write outage and recovery time when a member is killed' }],
   ['client-failover', { summary: 'recovery time of clients whose member is isolated, frozen or killed' }],

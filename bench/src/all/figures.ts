@@ -28,6 +28,7 @@ export interface StepRows {
   readonly 'operation-growth': OperationGrowthRow;
   readonly load: Row;
   readonly pauses: PauseRow;
+  readonly 'catch-up': PauseRow;
   readonly 'typed-calls': OneMemberRow;
   readonly 'page-growth': OperationGrowthRow;
   readonly mtls: GoClientRow;
@@ -37,7 +38,7 @@ export type StepName = keyof StepRows;
 export type Figures = { readonly [Name in StepName]?: Measurement<StepRows[Name]> };
 
 /** These steps can be published without a full run. Their tables then name their own origin. */
-export const standaloneSteps: readonly StepName[] = ['one-member', 'typed-calls', 'page-growth', 'mtls'];
+export const standaloneSteps: readonly StepName[] = ['one-member', 'catch-up', 'typed-calls', 'page-growth', 'mtls'];
 
 /** What was measured, and where. */
 export interface Origin {

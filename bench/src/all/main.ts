@@ -14,7 +14,7 @@
  * the steps work: it runs a small part of each, without repeats by default, accepts any checkout and
  * host, and writes only to bench/results/smoke.
  *
- * The steps one-member, typed-calls, page-growth and mtls need no full run. If `--steps` names
+ * The steps one-member, catch-up, typed-calls, page-growth and mtls need no full run. If `--steps` names
  * only these, their results replace the published ones, and all other tables stay as they are.
  */
 import { spawnSync } from 'node:child_process';

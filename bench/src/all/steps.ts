@@ -41,6 +41,7 @@ export const steps: Readonly<Record<StepName, Step>> = {
     smoke: '--members 1 --seconds 1 --cold',
   },
   pauses: { commands: ['pauses --rounds 1 --members 1'], smoke: '--while none' },
+  'catch-up': { commands: ['pauses --members 3 --while catching'], smoke: '--rounds 1 --only kvd' },
   'typed-calls': {
     commands: [
       'one-member --operations json-get,get-many,put-ttl,update,atomically,put-all --callers 1 --keys 200000',

@@ -13,10 +13,13 @@ import {
   services,
   TxnRequest,
 } from '@quorate/proto';
+import { waitFor } from '@quorate/test/launcher';
 import { Connection } from '../generator/connection.ts';
+import { fill } from '../generator/fill.ts';
 import { grantLeases } from '../generator/leases.ts';
 import { openWatchers } from '../generator/watchers.ts';
 import type { Cluster } from '../servers/cluster.ts';
+import type { Member } from '../servers/member.ts';
 
 /** Runs `work` while recording put latency and event loop delay. Can be called more than once. */
 export type Watched = (work: () => Promise<void>) => Promise<void>;
@@ -75,6 +78,12 @@ export const clusterDisturbances: readonly Disturbance[] = [
   { name: 'leader changes with 100,000 leases', run: changeLeaders },
 ];
 
+/** Operations for three members after {@link leaveFollowerBehind}. */
+export const catchUpDisturbances: readonly Disturbance[] = [
+  { name: 'none, one follower down', run: (_server, watched) => watched(() => pause(leastMs)) },
+  { name: 'catching up through a snapshot', run: catchUp },
+];
+
 /** The key that the fan-out scenario watches. It is the first key that the paced writer updates. */
 const watchedKey: string = '\0'.repeat(8);
 
@@ -102,6 +111,12 @@ export async function grantMany(endpoint: string): Promise<void> {
   await grantLeases(connections, { count: leaseCount, ttl: 3_600 });
   for (const connection of connections) connection.close();
   await pause(settleMs);
+}
+
+/** Kills a follower, and writes 200 MB without it. */
+export async function leaveFollowerBehind(endpoint: string, server: Cluster): Promise<void> {
+  await lastFollower(server).kill();
+  await fill({ endpoint, from: 0, to: keyCount, valueBytes: 2_000, callers: 64 });
 }
 
 export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
@@ -145,8 +160,6 @@ async function watch(server: Cluster, watched: Watched): Promise<void> {
 
 async function changeLeaders(server: Cluster, watched: Watched): Promise<void> {
   const clients = server.endpoints.map((endpoint) => new Client({ endpoints: [endpoint] }));
-  const statusOf = (client: Client): Promise<StatusResponse> =>
-    client.unary(maintenance.methods.status, StatusRequest.create());
   const ids = (await Promise.all(clients.map(statusOf))).map((status) => status.header!.memberId);
   await watched(async () => {
     for (let i = 0; i < leaderChanges; i++) {
@@ -158,4 +171,27 @@ async function changeLeaders(server: Cluster, watched: Watched): Promise<void> {
     }
   });
   for (const client of clients) client.close();
+}
+
+async function catchUp(server: Cluster, watched: Watched): Promise<void> {
+  const follower = lastFollower(server);
+  const clients = [server.endpoints[0]!, follower.endpoint].map((endpoint) => new Client({ endpoints: [endpoint] }));
+  const { raftAppliedIndex: missedIndex } = await statusOf(clients[0]!);
+  await watched(async () => {
+    // In production, the follower has its own cores. Here, it gets only the time that the others leave.
+    await follower.start(['chrt', '--idle', '0']);
+    await waitFor('the follower to catch up', 300_000, async () => {
+      const status = await statusOf(clients[1]!).catch(() => undefined);
+      return status !== undefined && status.raftAppliedIndex >= missedIndex ? true : undefined;
+    });
+  });
+  for (const client of clients) client.close();
+}
+
+function lastFollower({ members, endpoints }: Cluster): Member {
+  return members.find(({ endpoint }) => endpoint === endpoints.at(-1))!;
+}
+
+function statusOf(client: Client): Promise<StatusResponse> {
+  return client.unary(maintenance.methods.status, StatusRequest.create());
 }

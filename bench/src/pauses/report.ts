@@ -1,5 +1,5 @@
 /** Summarizes put latency and event loop delay during background work, relative to a baseline. */
-import { millis, pair } from '../common/format.ts';
+import { millis, pair, times } from '../common/format.ts';
 import { groupBy, markdownTable, medians } from '../common/report.ts';
 import type { Kind } from '../servers/programs.ts';
 
@@ -107,4 +107,15 @@ export function formatPausesSummary(rows: readonly PauseRow[]): string {
     figures.kvd === undefined ? '–' : millis(figures.kvd.loopMaxMs),
   ]);
   return markdownTable(['background work', 'put p99 (ms)', 'longest event loop delay (ms)'], lines);
+}
+
+/** Formats each p99 with its ratio to the baseline. */
+export function formatPauseRatios(rows: readonly PauseRow[]): string {
+  const lines = rows.map(({ name, figures }) => [
+    name,
+    pair(figures, ({ p99Ms }) => millis(p99Ms)),
+    pair(figures, ({ p99Ratio }) => times(p99Ratio)),
+    pair(figures, ({ tookMs }) => (tookMs / 1_000).toFixed(1)),
+  ]);
+  return markdownTable(['background work', 'put p99 (ms)', 'ratio to the first row', 'duration (s)'], lines);
 }

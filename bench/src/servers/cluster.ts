@@ -58,9 +58,9 @@ export class Cluster {
     return { cpuSeconds: sum('cpuSeconds'), residentBytes: sum('residentBytes') };
   }
 
-  /** Returns the report of the probe in each member, leader first. Empty for etcd. */
-  queryProbes<Report>(): Promise<Report[]> {
-    const probed = this.options.kind === 'kvd' ? this.#leaderFirst : [];
+  /** Returns the report of the probe in each of the first `count` members, leader first. Empty for etcd. */
+  queryProbes<Report>(count: number = this.members.length): Promise<Report[]> {
+    const probed = this.options.kind === 'kvd' ? this.#leaderFirst.slice(0, count) : [];
     return Promise.all(probed.map((member) => member.queryProbe<Report>()));
   }
 

@@ -68,12 +68,15 @@ export class Member {
     return this.#process!.pid;
   }
 
-  /** Starts or restarts the process, and waits until /health succeeds. Returns the elapsed milliseconds. */
-  async start(): Promise<number> {
+  /**
+   * Starts or restarts the process, through the command `prefix` if there is one, and waits until
+   * /health succeeds. Returns the elapsed milliseconds.
+   */
+  async start(prefix: readonly string[] = []): Promise<number> {
     const { kind, directory, program, probe } = this.#options;
     const [executable, ...args] = commandOf(kind, program);
     const preload = probe !== undefined && kind === 'kvd' ? ['--import', probe.href] : [];
-    const command = [executable!, ...preload, ...args, ...this.#flags()];
+    const command = [...prefix, executable!, ...preload, ...args, ...this.#flags()];
     mkdirSync(directory, { recursive: true });
     const startedMs = performance.now();
     const server = new ServerProcess(command, join(directory, `${this.name}.log`), { ipc: preload.length > 0 });
