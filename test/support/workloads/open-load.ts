@@ -1,7 +1,6 @@
 /**
- * An open-loop load generator: sends puts at a fixed rate regardless of their outcome, to measure
- * how a concurrent operation affects client latency. Latency counts from the scheduled send time,
- * which avoids coordinated omission.
+ * An open-loop load generator: sends puts at a fixed rate regardless of their outcome, and counts
+ * those that fail.
  */
 import type { RawClient } from '../clients/raw-client.ts';
 
@@ -17,7 +16,6 @@ export class OpenLoad {
   readonly #startMs = performance.now();
   readonly #running = new Set<Promise<void>>();
   readonly #timer: ReturnType<typeof setInterval>;
-  #tookMs: number[] = [];
   #count = 0;
   failures = 0;
 
@@ -25,13 +23,6 @@ export class OpenLoad {
     this.#options = options;
     this.#value = Buffer.alloc(options.valueBytes, 'v');
     this.#timer = setInterval(() => this.#putDue(), 1);
-  }
-
-  /**
-   * Returns the sorted latencies, in milliseconds, of the puts that finished since the last call.
-   */
-  take(): number[] {
-    return this.#tookMs.splice(0).sort((a, b) => a - b);
   }
 
   async stop(): Promise<void> {
@@ -44,19 +35,18 @@ export class OpenLoad {
     for (;;) {
       const dueMs = this.#startMs + (this.#count * 1_000) / perSecond;
       if (dueMs > performance.now()) return;
-      const put = this.#put(this.#count++, dueMs);
+      const put = this.#put(this.#count++);
       this.#running.add(put);
       void put.finally(() => this.#running.delete(put));
     }
   }
 
-  async #put(n: number, dueMs: number): Promise<void> {
+  async #put(n: number): Promise<void> {
     try {
       await this.#options.client.put(`open/${n % 1_000}`, this.#value, 30_000);
     } catch {
       this.failures++;
     }
-    this.#tookMs.push(performance.now() - dueMs);
   }
 }
 
