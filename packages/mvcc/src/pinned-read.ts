@@ -16,7 +16,7 @@ export interface PinnedRead extends ReadTxn {
   locate(range: RangeRest, limits: LocateLimits, rowsMax?: number): RowLocations;
   /** Reads rows found by {@link locate}, in the same turn or under the pin. Throws CorruptionError. */
   recordsAt(revisions: readonly number[]): Buffer[];
-  /** Like {@link recordsAt}, but without a copy: each record is valid only during its `visit` call. */
+  /** Like {@link recordsAt}, but through the row cache, and without a copy: each record is valid only during its `visit` call. */
   borrowRecordsAt(rows: RowVersions, visit: (record: Buffer) => void): void;
   /** Returns whether the row cache has most of a sample of the rows. */
   areCached(rows: RowVersions): boolean;
@@ -60,8 +60,7 @@ export class StorePinnedRead extends StoreReadTxn implements PinnedRead {
   borrowRecordsAt({ revisions, ids }: RowVersions, visit: (record: Buffer) => void): void {
     const { rows } = this.#parts;
     rows.cache?.prefetch(ids);
-    for (let i = 0; i < ids.length; i++)
-      visit(rows.readCached(ids[i]!, revisions[2 * i]!, revisions[2 * i + 1]!, true));
+    for (let i = 0; i < ids.length; i++) visit(rows.borrowCached(ids[i]!, revisions[2 * i]!, revisions[2 * i + 1]!));
   }
 
   areCached({ revisions, ids }: RowVersions): boolean {
@@ -88,7 +87,10 @@ export class StorePinnedRead extends StoreReadTxn implements PinnedRead {
         step = { row: i, at: reader.pos };
       }
       reader.tag();
-      cache.add(ids[i]!, revisions[2 * i]!, revisions[2 * i + 1]!, reader.bytes());
+      const record = reader.bytes();
+      const main = revisions[2 * i]!;
+      const sub = revisions[2 * i + 1]!;
+      if (cache.peek(ids[i]!, main, sub) === undefined) cache.add(ids[i]!, main, sub, record);
     }
   }
 

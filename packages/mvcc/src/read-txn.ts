@@ -99,7 +99,7 @@ export class StoreReadTxn implements ReadTxn, RangeSource {
 
   record(id: number): Buffer {
     const { versions } = this.index;
-    return this.#parts.rows.readCached(id, versions.main(id), versions.sub(id));
+    return this.#parts.rows.read(versions.main(id), versions.sub(id));
   }
 }
 
@@ -107,7 +107,7 @@ export class StoreReadTxn implements ReadTxn, RangeSource {
 export function borrowRecord({ index, rows, metrics, currentRevision }: StoreParts, key: Key): Buffer | undefined {
   metrics.ranges.add();
   const id = index.find(key, currentRevision);
-  return id === none ? undefined : rows.readCached(id, index.versions.main(id), index.versions.sub(id), true);
+  return id === none ? undefined : rows.read(index.versions.main(id), index.versions.sub(id), true);
 }
 
 /** Implements {@link ReadTxn.versionOf}. */

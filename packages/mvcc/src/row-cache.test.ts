@@ -1,5 +1,5 @@
 import { buckets } from '@quorate/backend';
-import { CorruptionError, silentMeter } from '@quorate/base';
+import { CorruptionError, finishSteps, silentMeter } from '@quorate/base';
 import { encodeRangePiece } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
@@ -8,9 +8,20 @@ import { RowCache } from './row-cache.ts';
 import { decode, Fixture } from './testing/fixture.ts';
 
 const mebibyte = 1024 * 1024;
+const limits = { keysMax: 100, sizeBytesMax: mebibyte };
 
 function cacheOf(capacityBytes: number): RowCache {
   return new RowCache({ capacityBytes, meter: silentMeter, isCurrent: () => true });
+}
+
+/** Reads the keys from `a` to `z` as a plain list does, which is the only read that uses the cache. */
+function list({ store }: Fixture, at: number = store.currentRevision): string[] {
+  const view = store.pin();
+  const rows = view.locate({ key: 'a', end: 'z', at, limit: 0, descending: false }, limits);
+  const records: Buffer[] = [];
+  view.borrowRecordsAt(rows, (record) => records.push(Buffer.from(record)));
+  view.release();
+  return decode(records).map(({ key, value }) => `${key}=${value}`);
 }
 
 describe('the ring', () => {
@@ -88,7 +99,7 @@ describe('a store with a row cache', () => {
           else if (kind === 'delete') fixture.delete(key);
           else if (store.currentRevision > store.compactRevision)
             await clock.settle(store.compact(store.currentRevision).done);
-          results.push(fixture.values('a', 'z', Math.max(store.currentRevision - age, store.compactRevision, 1)));
+          results.push(list(fixture, Math.max(store.currentRevision - age, store.compactRevision, 1)));
         }
         expect(results[0]).toEqual(results[1]);
       }
@@ -96,17 +107,15 @@ describe('a store with a row cache', () => {
     await fc.assert(property, { numRuns: 15 });
   });
 
-  test('reads a row from the backend once, and returns bytes that later reads do not change', async () => {
+  test('lists a row from the backend once', async () => {
     const fixture = await Fixture.open({ rowCacheBytes: 1_024 });
-    for (let i = 0; i < 100; i++) fixture.put(`key ${i}`, `value ${i}`);
+    fixture.put('a', 'value');
     const get = vi.spyOn(fixture.backend, 'get');
-    const [miss, hit] = [1, 2].map(() => fixture.store.read().range('key 0', undefined).rows[0]!);
+    expect([list(fixture), list(fixture)]).toEqual([['a=value'], ['a=value']]);
     expect(get).toHaveBeenCalledOnce();
-    fixture.values('key', 'kez');
-    expect(decode([miss!, hit!]).map(({ value }) => String(value))).toEqual(['value 0', 'value 0']);
   });
 
-  test('takes no memory for writes, and one chunk for a few keys that are read as they change', async () => {
+  test('takes no memory for writes, and one chunk for a few keys that are listed as they change', async () => {
     const fixture = await Fixture.open({ rowCacheBytes: 64 * mebibyte });
     const value = 'x'.repeat(1_000);
     fixture.put('a', value);
@@ -116,20 +125,21 @@ describe('a store with a row cache', () => {
     expect(fixture.store.rowCacheSizeBytes).toBe(0);
     for (let i = 0; i < 2_000; i++) {
       fixture.put(keys[i % keys.length]!, value);
-      fixture.values('a', 'z');
+      list(fixture);
     }
     expect(fixture.store.rowCacheSizeBytes).toBe(320 * 1024);
   });
 
-  test('still finds a cached row that has become corrupt, in a hash and in a scrub', async () => {
+  test('still finds a cached row that has become corrupt, in a get, a hash and a scrub', async () => {
     const fixture = await Fixture.open({ rowCacheBytes: 1_024 });
     const key = rowKey(fixture.put('a', 'value'), 0, false);
-    expect(fixture.values('a')).toEqual(['a=value']);
+    expect(list(fixture)).toEqual(['a=value']);
     const row = Buffer.from(fixture.backend.get(buckets.key, key)!);
     row[row.length - 1]! ^= 1;
     fixture.backend.put(buckets.key, key, row);
     await fixture.commit();
-    expect(fixture.values('a')).toEqual(['a=value']);
+    expect(list(fixture)).toEqual(['a=value']);
+    expect(() => fixture.values('a')).toThrow(CorruptionError);
     expect(() => [...fixture.store.scrub()]).toThrow(CorruptionError);
     await expect(fixture.clock.settle(fixture.store.hashKv(0))).rejects.toThrow(CorruptionError);
   });
@@ -138,15 +148,24 @@ describe('a store with a row cache', () => {
     const fixture = await Fixture.open({ rowCacheBytes: mebibyte });
     for (const key of keys) fixture.put(key, `value ${key}`);
     const view = fixture.store.pin();
-    const limits = { keysMax: 100, sizeBytesMax: mebibyte };
     const rows = view.locate({ key: 'a', end: 'z', at: view.revision, limit: 0, descending: false }, limits);
     const records = view.recordsAt(rows.revisions);
-    const list = { bytes: encodeRangePiece(records.filter((_, i) => i !== 1 && i !== 2)), missing: [1, 0, 2, 0] };
+    const read = { bytes: encodeRangePiece(records.filter((_, i) => i !== 1 && i !== 2)), missing: [1, 0, 2, 0] };
     expect(view.areCached(rows)).toBe(false);
-    expect([...view.cacheList(rows, list, { ...limits, keysMax: 2 })]).toHaveLength(2);
+    expect([...view.cacheList(rows, read, { ...limits, keysMax: 2 })]).toHaveLength(2);
     expect(view.areCached(rows)).toBe(true);
     const get = vi.spyOn(fixture.backend, 'get');
-    expect(fixture.values('a', 'z')).toEqual(keys.map((key) => `${key}=value ${key}`));
+    expect(list(fixture)).toEqual(keys.map((key) => `${key}=value ${key}`));
     expect(get).toHaveBeenCalledTimes(2);
+  });
+
+  test('does not cache a row again when a worker has read it again', async () => {
+    const fixture = await Fixture.open({ rowCacheBytes: 64 * mebibyte });
+    for (const key of keys) fixture.put(key, 'x'.repeat(4_000));
+    const view = fixture.store.pin();
+    const rows = view.locate({ key: 'a', end: 'z', at: view.revision, limit: 0, descending: false }, limits);
+    const read = { bytes: encodeRangePiece(view.recordsAt(rows.revisions)), missing: [] };
+    for (let i = 0; i < 100; i++) finishSteps(view.cacheList(rows, read, limits));
+    expect(fixture.store.rowCacheSizeBytes).toBe(320 * 1024);
   });
 });

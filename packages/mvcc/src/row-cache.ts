@@ -66,7 +66,7 @@ export class RowCache {
     this.#hits = meter.counter({ name: 'quorate_row_cache_hits_total', help: 'Rows that the row cache served.' });
     this.#misses = meter.counter({
       name: 'quorate_row_cache_misses_total',
-      help: 'Rows that were read from the store because the row cache lacked them.',
+      help: 'Rows that a list read from the store and offered to the row cache.',
     });
     const size = { name: 'quorate_row_cache_size_bytes', help: 'Memory that the row cache has allocated.' };
     meter.observedGauge(size, () => this.sizeBytes);
@@ -144,7 +144,7 @@ export class RowCache {
     else chunk.generation++;
   }
 
-  /** Samples the open chunk. Keys that are read as they change would otherwise fill the ring with their history. */
+  /** Samples the open chunk. Keys that are listed as they change would otherwise fill the ring with their history. */
   #isMostlySuperseded(): boolean {
     const chunk = this.#chunks[this.#open]!;
     const stepBytes = this.#chunkBytes / samplesPerChunk;

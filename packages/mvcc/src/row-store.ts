@@ -59,11 +59,11 @@ export class RowStore {
     return this.#reader.verify(main, sub, false, row);
   }
 
-  /** Like {@link read}, but through the cache. `id` is that of a version whose write transaction has ended. */
-  readCached(id: number, main: number, sub: number, borrows = false): Buffer {
+  /** Borrows a record until the next read, through the cache. `id` is a version whose write transaction has ended. */
+  borrowCached(id: number, main: number, sub: number): Buffer {
     const cached = this.cache?.get(id, main, sub);
-    if (cached !== undefined) return borrows ? cached : Buffer.from(cached);
-    const record = this.read(main, sub, borrows);
+    if (cached !== undefined) return cached;
+    const record = this.read(main, sub, true);
     this.cache?.add(id, main, sub, record);
     return record;
   }

@@ -26,18 +26,22 @@ async function start(tuning: Tuning, inMemory = false) {
   return { db, metrics, expectList };
 }
 
-test('the default is 64 MiB, or 1/64 of a smaller budget, container or host', () => {
+test('the default is 64 MiB, or 1/64 of a smaller budget, container or host, and none for a small one', () => {
   const sizes = [
     rowCacheBytesDefault(0, 16_384 * mebibyte),
     rowCacheBytesDefault(0, 512 * mebibyte),
+    rowCacheBytesDefault(1_024 * mebibyte, 16_384 * mebibyte),
     rowCacheBytesDefault(256 * mebibyte, 16_384 * mebibyte),
+    rowCacheBytesDefault(0, 384 * mebibyte),
     rowCacheBytesDefault(-1, 512 * mebibyte),
   ];
-  expect(sizes.map((bytes) => bytes / mebibyte)).toEqual([64, 8, 4, 8]);
+  expect(sizes.map((bytes) => bytes / mebibyte)).toEqual([64, 8, 16, 0, 0, 8]);
 });
 
-test('writes take no memory, and a second list only hits, also after a defragmentation', async () => {
+test('writes and gets take no memory, and a second list only hits, also after a defragmentation', async () => {
   const { db, metrics, expectList } = await start({});
+  await db.text.update(entries[0]![0], (value) => value!);
+  await db.text.getMany(entries.map(([key]) => key));
   expect(await metrics()).toEqual({ size: 0, hits: 0, misses: 0 });
   await expectList();
   await db.maintenance.defragment();

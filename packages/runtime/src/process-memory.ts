@@ -38,10 +38,13 @@ export function processMemory(budgetBytes: number, hasThread = false): MemberMem
   return new MemberMemory(nodeClock, { limitBytes, usedBytes, collect: collectGarbage, hasThread });
 }
 
+/** Below this limit, a row cache would be too small to help, and its faster scans would raise the peak of memory. */
+const rowCacheLimitBytesMin = 500e6;
+
 /** Returns the default capacity of an embedded member's row cache, for the setting `memoryBudgetBytes`. */
 export function rowCacheBytesDefault(budgetBytes = 0, availableBytes: number = availableMemoryBytes()): number {
   const limitBytes = budgetBytes > 0 ? Math.min(budgetBytes, availableBytes) : availableBytes;
-  return Math.min(Math.floor(limitBytes / 64), 64 * 1024 * 1024);
+  return limitBytes < rowCacheLimitBytesMin ? 0 : Math.min(Math.floor(limitBytes / 64), 64 * 1024 * 1024);
 }
 
 /**

@@ -103,9 +103,9 @@ export interface MemberConfig {
    */
   readonly memoryBudgetBytes: number;
   /**
-   * Memory for the rows that were read recently, which speeds up lists. It is allocated as reads
+   * Memory for the rows that were listed recently, which speeds up lists. It is allocated as lists
    * fill it, and 0 turns the cache off. An in-memory member has none. Default: 64 MiB, but at most
-   * 1/64 of the memory limit or of the host's memory.
+   * 1/64 of the memory limit or of the host's memory, and 0 if that memory is below 500 MB.
    */
   readonly rowCacheBytes?: number | undefined;
   /** `--max-txn-ops` */

@@ -1,10 +1,10 @@
-/** Bugs in the row cache, which make a read return the bytes of another version. */
+/** Bugs in the row cache, which make a list return the bytes of another version. */
 import { type Bug, bugsIn } from '../bug.ts';
 
-const test = 'packages/mvcc/src/row-cache.test.ts';
-
-export const rowCache: readonly Bug[] = [
-  ...bugsIn('packages/mvcc/src/row-cache.ts', test, [
+export const rowCache: readonly Bug[] = bugsIn(
+  'packages/mvcc/src/row-cache.ts',
+  'packages/mvcc/src/row-cache.test.ts',
+  [
     {
       id: 'row-cache-trusts-the-slot',
       violates: 'safety',
@@ -12,14 +12,12 @@ export const rowCache: readonly Bug[] = [
       from: 'view.getFloat64(at, true) !== main || ',
       to: '',
     },
-  ]),
-  ...bugsIn('packages/mvcc/src/row-store.ts', test, [
     {
-      id: 'cached-row-is-not-copied',
+      id: 'row-cache-confuses-rows-of-a-revision',
       violates: 'safety',
-      fault: 'A reader keeps a view of the ring, so its row changes when the ring wraps.',
-      from: 'return borrows ? cached : Buffer.from(cached);',
-      to: 'return cached;',
+      fault: 'A lookup does not compare the sub revision, so it returns another row of the same transaction.',
+      from: ' || view.getUint32(at + 8, true) !== sub',
+      to: '',
     },
-  ]),
-];
+  ],
+);
