@@ -33,6 +33,7 @@ beforeEach(() => {
       hasOpenViews,
     },
     commits,
+    leases: { leaseOf: (key: string) => (key === 'lock' ? 7n : 0n) },
     store: { keyCount, isCompacting, read: () => ({ sizes: visitSizes }) },
   });
   disk = new DiskLimit({
@@ -177,6 +178,20 @@ test('a full store admits deletes, unless their tombstones would fill the disk',
   expect([disk.admits(anyPut, 300), ...admitted()]).toEqual([false, true, true, true]);
   keyCount = 300_000;
   expect(admitted()).toEqual([false, false, true]);
+});
+
+test('a disk without free space admits only deletes of single keys with a lease, such as the release of a lock', async () => {
+  await limitWith({});
+  keyCount = 1;
+  await limitWith({ free: 0, file: 1, inUse: 1 });
+  const admitted = [
+    { deleteRange: op.delete('lock').requestDeleteRange },
+    { txn: TxnRequest.create({ success: [op.txn({ success: [op.delete('lock')] })], failure: [op.get('key')] }) },
+    { deleteRange: op.delete('key').requestDeleteRange },
+    { deleteRange: op.delete('lock', { prefix: true }).requestDeleteRange },
+    { txn: TxnRequest.create({ success: [op.delete('lock')], failure: [op.txn({ success: [op.delete('key')] })] }) },
+  ].map((request) => disk.admits(InternalRaftRequest.create(request), 0));
+  expect(admitted).toEqual([true, true, false, false, false]);
 });
 
 test('compactions and the WAL shrink with the free space', async () => {

@@ -6,7 +6,7 @@ import type { Clock, FullDiskRetry, Problem } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import { type DiskBudget, diskBudgetOf, unlimitedDiskBudget } from '@quorate/quota';
 import type { StateMachine } from './state-machine.ts';
-import { type KeyTotals, tombstoneBytesOf, tombstoneBytesOfKeys } from './tombstone-bytes.ts';
+import { deletesOnlyLeasedKeys, type KeyTotals, tombstoneBytesOf, tombstoneBytesOfKeys } from './tombstone-bytes.ts';
 
 export interface DiskLimitOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
@@ -15,7 +15,7 @@ export interface DiskLimitOptions {
   /** The size of a WAL segment. */
   readonly segmentBytes: number;
   /** Returns undefined while no state machine is open. */
-  readonly state: () => Pick<StateMachine, 'backend' | 'commits' | 'store'> | undefined;
+  readonly state: () => Pick<StateMachine, 'backend' | 'commits' | 'leases' | 'store'> | undefined;
   readonly log: () => { readonly appliedIndex: number; readonly lastIndex: number };
 }
 
@@ -68,7 +68,11 @@ export class DiskLimit {
     if (cost > 0 && this.isExhausted) return false;
     if (cost > 0 && (cost > budget.writeBytesMax || this.#inUseBytes + cost >= budget.limitBytes)) return false;
     const tombstoneBytes = this.#tombstoneBytesOf(request);
-    return tombstoneBytes === 0 || tombstoneBytes + this.#inFlightBytes <= budget.deleteBytesMax(tombstoneBytes);
+    if (tombstoneBytes === 0 || tombstoneBytes + this.#inFlightBytes <= budget.deleteBytesMax(tombstoneBytes))
+      return true;
+    // Their expiry would write the same tombstones, and a rejected release would keep a lock from the other members.
+    const leases = this.#options.state()?.leases;
+    return leases !== undefined && deletesOnlyLeasedKeys(request, leases);
   }
 
   /** Counts an admitted write as in flight. Returns the function to call, once, on its response or error. */

@@ -1,5 +1,6 @@
 /** Computes the space that a request's deletes take before a compaction frees their keys. */
-import { keyFromBytes } from '@quorate/base';
+import { keyFromBytes, noLease } from '@quorate/base';
+import type { Lessor } from '@quorate/lease';
 import type { Store } from '@quorate/mvcc';
 import type { DeleteRangeRequest, InternalRaftRequest, RequestOp, TxnRequest } from '@quorate/proto';
 
@@ -16,6 +17,20 @@ const overheadBytes = 44;
 export function tombstoneBytesOf({ deleteRange, txn }: InternalRaftRequest, store: Pick<Store, 'read'>): number {
   if (txn !== undefined) return txnBytes(txn, store);
   return deleteRange === undefined ? 0 : rangeBytes(deleteRange, store);
+}
+
+/** Returns whether all deletes of `request` name single keys that have a lease, as the release of a lock does. */
+export function deletesOnlyLeasedKeys(
+  { deleteRange, txn }: InternalRaftRequest,
+  leases: Pick<Lessor, 'leaseOf'>,
+): boolean {
+  const isLeased = ({ key, rangeEnd }: DeleteRangeRequest): boolean =>
+    rangeEnd.length === 0 && leases.leaseOf(keyFromBytes(key)) !== noLease;
+  const holdsFor = ({ success, failure }: TxnRequest): boolean =>
+    [...success, ...failure].every(({ requestDeleteRange: range, requestTxn: nested }) =>
+      range === undefined ? nested === undefined || holdsFor(nested) : isLeased(range),
+    );
+  return deleteRange === undefined ? txn === undefined || holdsFor(txn) : isLeased(deleteRange);
 }
 
 export function tombstoneBytesOfKeys({ keyCount, keyBytes }: KeyTotals): number {
