@@ -18,17 +18,17 @@ test.each([
   expect([isDiskFull(errorWith(fields)), isDiskFull(wrapped)]).toEqual([expected, expected]);
 });
 
-test('backs off to 2 s, and waits until an attempt succeeds', async () => {
+test('backs off slowly to 2 s, and waits until an attempt succeeds', async () => {
   const clock = new ManualClock();
   const retry = new FullDiskRetry(clock);
   const startMs = clock.nowMs();
   const attemptsMs: number[] = [];
   const result = withDiskRetry(retry, async () => {
-    if (attemptsMs.push(clock.nowMs() - startMs) < 8) throw full;
+    if (attemptsMs.push(clock.nowMs() - startMs) < 15) throw full;
     return 'written';
   });
   for (await settled(); retry.isWaiting; await settled()) clock.advance(100);
-  expect(attemptsMs).toEqual([0, 100, 300, 700, 1_500, 3_100, 5_100, 7_100]);
+  expect(attemptsMs.map((ms) => ms / 100)).toEqual([0, 1, 3, 5, 8, 11, 15, 20, 27, 36, 47, 61, 79, 99, 119]);
   expect([await result, await retry.firstError]).toEqual(['written', full]);
 });
 

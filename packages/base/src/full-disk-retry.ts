@@ -19,8 +19,11 @@ export interface DiskRetry {
 /** Makes every error final. */
 export const noDiskRetry: DiskRetry = { after: (error) => Promise.reject(error) };
 
-/** lmdb prints a line for each failed attempt, so a long wait makes few of them. */
-export const fullDiskBackoff: Backoff = { initialMs: 100, maxMs: 2_000 };
+/**
+ * lmdb prints a line for each failed attempt, so a long wait makes few of them. The delay grows slowly,
+ * so that a stall does not last much longer than the fill, and a lock survives it.
+ */
+export const fullDiskBackoff: Backoff = { initialMs: 100, maxMs: 2_000, factor: 1.3 };
 
 /** Runs `attempt`, and again for as long as `retry` allows it. */
 export function withDiskRetry<T>(retry: DiskRetry, attempt: () => Promise<T>): Promise<T> {

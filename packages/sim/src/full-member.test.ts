@@ -220,6 +220,8 @@ test.each(Object.entries(exclusives))(
   (_name, compete) =>
     embedded('follower', async ({ cluster, full, healthy }) => {
       const holders = new Holders(cluster, compete);
+      // This lock keeps the shared lease alive, so the other one moves only if its release is admitted.
+      start(full, ({ db }) => db.withLock('other', () => new Promise(() => {}), { ttl }));
       await holders.enter('full', full);
       await holders.enter('healthy', healthy[0]);
       // Its own writes still succeed, because they reuse allocated space.
@@ -235,6 +237,23 @@ test.each(Object.entries(exclusives))(
       await holders.until('healthy wins', failoverMsMax);
     }),
 );
+
+test('a full follower serves serializable reads immediately while its application keeps failing to renew a lease', () =>
+  embedded('follower', async ({ cluster, full }) => {
+    await new Holders(cluster, lock).enter('full', full);
+    setFull(full.host, true);
+    const waitsMs: number[] = [];
+    start(full, async ({ db, clock }) => {
+      for (; ; await sleep(clock, 10)) {
+        const startedMs = clock.nowMs();
+        await db.kv.get('event', { serializable: true });
+        waitsMs.push(clock.nowMs() - startedMs);
+      }
+    });
+    await cluster.scheduler.sleep(2 * ttlMs);
+    expect(waitsMs.length).toBeGreaterThan(1_000);
+    expect(Math.max(...waitsMs)).toBeLessThan(20);
+  }));
 
 test('a full follower fails a new keep-alive stream immediately, so that its client has time to try another member', () =>
   embedded('follower', async ({ cluster, full, healthy }) => {

@@ -10,7 +10,7 @@ import { debugAssert, sleep } from '@quorate/base';
 import { KvError, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse, leaseService } from '@quorate/proto';
 import { isConnectionLost } from '../calls/bidi.ts';
 import type { BidiCall, Caller } from '../calls/caller.ts';
-import { deadlineError, endedByMember } from '../common/errors.ts';
+import { deadlineError, endedByMember, kvCodeOf } from '../common/errors.ts';
 import { Holder, type KeepAlive, type KeepAliveOptions, LeaseRenewal } from './keep-alive.ts';
 
 type Call = BidiCall<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
@@ -86,12 +86,16 @@ export class LeaseRenewals {
       this.#call = call;
       for (const lease of this.#leases.values()) lease.renew();
       for await (const response of call.responses) this.#leases.get(response.id)?.acknowledged(response);
-      if (signal.aborted) return undefined;
+      // A stream that was canceled here has not been ended by its member.
+      if (signal.aborted || this.#call !== call) return undefined;
       const failure = endedByMember(call.endpoint);
       call.cancel(failure);
       return failure;
     } catch (error) {
-      return signal.aborted ? undefined : error;
+      if (signal.aborted) return undefined;
+      // Behind a load balancer, only a new connection can reach another member.
+      if (kvCodeOf(error) === 'timeout') this.#stalled();
+      return error;
     }
   }
 

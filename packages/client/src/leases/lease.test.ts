@@ -157,6 +157,16 @@ describe('keepAlive', () => {
     expect(alive.lost.aborted).toBe(false);
   });
 
+  test('dials again after a member times out a renewal, because a load balancer may pick another one', async () => {
+    const { clock, network, members, client } = setup(['a:1']);
+    members.ttls.set(7n, 6);
+    client.lease.keepAlive(7n);
+    await clock.run(500);
+    members.cut('a:1', 'etcdserver: request timed out');
+    await clock.run(500);
+    expect([network.dialed, members.renewals.length]).toEqual([['a:1', 'a:1'], 2]);
+  });
+
   test('fails over from an unresponsive member before the lease expires', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
