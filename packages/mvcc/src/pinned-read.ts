@@ -59,7 +59,6 @@ export class StorePinnedRead extends StoreReadTxn implements PinnedRead {
 
   borrowRecordsAt({ revisions, ids }: RowVersions, visit: (record: Buffer) => void): void {
     const { rows } = this.#parts;
-    rows.cache?.prefetch(ids);
     for (let i = 0; i < ids.length; i++) visit(rows.borrowCached(ids[i]!, revisions[2 * i]!, revisions[2 * i + 1]!));
   }
 

@@ -37,8 +37,6 @@ const capacityBytesPerSlot = 128;
 /** A ring that is still growing gets more slots per byte, because a collision would only make it grow further. */
 const ringBytesPerSlot = 32;
 const samplesPerChunk = 16;
-const cacheLineBytes = 64;
-const prefetchedBytes = 5 * cacheLineBytes;
 
 export class RowCache {
   readonly #isCurrent: RowCacheOptions['isCurrent'];
@@ -94,23 +92,6 @@ export class RowCache {
     const { view } = chunk;
     if (view.getFloat64(at, true) !== main || view.getUint32(at + 8, true) !== sub) return undefined;
     return recordAt(chunk, at);
-  }
-
-  /**
-   * Touches the start of each entry, so that the CPU waits for all of their cache misses together. The
-   * result only keeps the compiler from removing the reads.
-   */
-  prefetch(ids: readonly number[]): number {
-    let sum = 0;
-    for (let i = 0; i < ids.length; i++) {
-      const location = this.#slots[this.#slotOf(ids[i]!) + 1]!;
-      const bytes = this.#chunks[location >>> this.#chunkShift]?.bytes;
-      if (bytes === undefined) break;
-      const start = location & (this.#chunkBytes - 1);
-      const end = Math.min(start + prefetchedBytes, this.#chunkBytes);
-      for (let at = start; at < end; at += cacheLineBytes) sum += bytes[at]!;
-    }
-    return sum;
   }
 
   /** Copies a verified record that was read from the store, unless it is too large, and counts the miss. */
