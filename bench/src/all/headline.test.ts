@@ -44,7 +44,21 @@ test('starts with the embedded reads and writes, and marks a load without result
     oneMemberRow('get', 1_000_000, 1, 80),
     oneMemberRow('put', 10_000, 1, 50),
   ];
-  const [, , embedded, etcd] = formatHeadline({ 'one-member': step({ rows }) }).split('\n');
+  const [, , embedded, , , etcd] = formatHeadline({ 'one-member': step({ rows }) }).split('\n');
   expect(embedded).toBe('| embedded | SQLite | 5.00× cached, 0.80× uncached | 0.50× with one caller, 7.00× with 100 |');
   expect(etcd).toContain('| etcd | not measured with 1,000 callers |');
+});
+
+test('shows short and long lists, with and without their rows in the row cache', () => {
+  const rows = [
+    oneMemberRow('map-10', 100_000, 1, 90),
+    oneMemberRow('map-10000', 100_000, 1, 80),
+    oneMemberRow('map-10', 550_000, 1, 50),
+    oneMemberRow('map-10000', 550_000, 1, 30),
+  ];
+  const lines = formatHeadline({ 'typed-calls': step({ rows }) }).split('\n');
+  expect(lines.slice(3, 5)).toEqual([
+    '| embedded, lists of 10 keys | SQLite | 0.90× cached, 0.50× uncached | – |',
+    '| embedded, lists of 10,000 keys | SQLite | 0.80× cached, 0.30× uncached | – |',
+  ]);
 });

@@ -2,14 +2,23 @@
 import type { Workload } from '../callers/report.ts';
 import { times } from '../common/format.ts';
 import { markdownTable } from '../common/report.ts';
-import { cachedKeyCount, ratioToSqlite, uncachedKeyCount } from '../one-member/report.ts';
+import type { Operation } from '../one-member/operations.ts';
+import {
+  cachedKeyCount,
+  cachedRowCount,
+  ratioToSqlite,
+  uncachedKeyCount,
+  uncachedRowCount,
+} from '../one-member/report.ts';
 import type { Figures } from './figures.ts';
 
 const notMeasured = 'not measured';
 
 export function formatHeadline(figures: Figures): string {
-  const sqlite = (operation: 'get' | 'put', keyCount: number, callers: number): string =>
+  const sqlite = (operation: Operation, keyCount: number, callers: number): string =>
     againstSqlite(figures, operation, keyCount, callers);
+  const lists = (operation: Operation): string =>
+    `${sqlite(operation, cachedRowCount, 1)} cached, ${sqlite(operation, uncachedRowCount, 1)} uncached`;
   const table = markdownTable(
     ['setup', 'compared with', 'reads', 'writes'],
     [
@@ -19,6 +28,8 @@ export function formatHeadline(figures: Figures): string {
         `${sqlite('get', cachedKeyCount, 1)} cached, ${sqlite('get', uncachedKeyCount, 1)} uncached`,
         `${sqlite('put', cachedKeyCount, 1)} with one caller, ${sqlite('put', cachedKeyCount, 100)} with 100`,
       ],
+      ['embedded, lists of 10 keys', 'SQLite', lists('map-10'), '–'],
+      ['embedded, lists of 10,000 keys', 'SQLite', lists('map-10000'), '–'],
       [
         'three servers',
         'etcd',
@@ -38,7 +49,8 @@ export function formatHeadline(figures: Figures): string {
 }
 
 function againstSqlite(figures: Figures, operation: string, keyCount: number, callers: number): string {
-  const row = figures['one-member']?.rows.find(
+  const rows = [figures['one-member'], figures['typed-calls']].flatMap((step) => step?.rows ?? []);
+  const row = rows.find(
     (each) => each.operation === operation && each.keyCount === keyCount && each.callers === callers,
   );
   return row ? times(ratioToSqlite(row, 'quorate')) : notMeasured;

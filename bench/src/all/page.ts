@@ -12,7 +12,7 @@ import { formatLoadSummary } from '../load/report.ts';
 import { formatMemory } from '../memory/report.ts';
 import { formatOneMember } from '../one-member/report.ts';
 import { formatOperationGrowth } from '../operation-growth/report.ts';
-import { formatPausesSummary } from '../pauses/report.ts';
+import { formatPauseRatios, formatPausesSummary } from '../pauses/report.ts';
 import { formatQueueWorkers } from '../queue-workers/report.ts';
 import { formatReads } from '../reads/report.ts';
 import { formatRestarts } from '../restarts/report.ts';
@@ -52,6 +52,7 @@ const generators: Readonly<Record<string, Generator>> = {
   'operation-growth': tableOf('operation-growth', formatOperationGrowth),
   load: tableOf('load', formatLoadSummary),
   pauses: tableOf('pauses', formatPausesSummary),
+  'catch-up': tableOf('catch-up', formatPauseRatios),
   'typed-calls': tableOf('typed-calls', formatOneMember),
   'page-growth': tableOf('page-growth', formatOperationGrowth),
   mtls: tableOf('mtls', formatGoClient),
