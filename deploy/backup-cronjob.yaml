@@ -1,5 +1,5 @@
 # A nightly backup of the cluster in statefulset.yaml, on a separate volume. If it fails, the job fails. With authentication, set
-# KVCTL_USER=root:password from a secret. See "Nightly backups" and "Restore a StatefulSet" in docs/backup.md.
+# KVCTL_USER=root:password from a secret. See "Nightly backups" in docs/backup.md and "Restore a StatefulSet" in docs/recovery.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,5 +1,5 @@
 # A temporary pod with kvctl that mounts a claim at /volume, and has the claim's name. Use the image name from statefulset.yaml.
-# See "Restore a StatefulSet" in docs/backup.md.
+# See "Restore a StatefulSet" in docs/recovery.md.
 #
 #   sed s/CLAIM/kvd-backups/ deploy/volume-pod.yaml | kubectl create -f -
 #   kubectl exec kvd-backups -- ls -l

@@ -132,9 +132,9 @@ describe('pods', () => {
     const { spec } = parseAllDocuments(read(file)).at(-1)!.toJS();
     return (spec.jobTemplate?.spec ?? spec).template?.spec ?? spec;
   };
-  const [, overrides] = /--overrides='([^']+)'/.exec(read('../docs/fleet.md'))!;
+  const [, overrides] = /--overrides='([^']+)'/.exec(read('../docs/recovery.md'))!;
 
-  test.each([...manifests.map((file) => [file, podOf(file)]), ['docs/fleet.md', JSON.parse(overrides!).spec]])(
+  test.each([...manifests.map((file) => [file, podOf(file)]), ['docs/recovery.md', JSON.parse(overrides!).spec]])(
     '%s meets the restricted Pod Security Standard',
     (_file, pod) => {
       expect(pod.securityContext).toMatchObject({ runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } });
@@ -198,7 +198,7 @@ test('the config file has the same settings as the one in the deployment guide',
 });
 
 test('disaster recovery restores to the peer URLs of the deployment guide', () => {
-  const page = read('../docs/backup.md');
+  const page = read('../docs/recovery.md');
   const config = parse(read('etcd.conf.yml'));
   for (const flag of ['initial-cluster', 'initial-advertise-peer-urls']) {
     expect(page).toContain(`--${flag} ${config[flag]} `);

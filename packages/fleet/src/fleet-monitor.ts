@@ -85,7 +85,7 @@ export class FleetMonitor {
   /** Takes the reason why the only leader that responds rejects this replica's member, if it does. */
   updateRejection(reason: string | undefined): void {
     const message = 'this replica cannot follow the leader that it found; keep its data directory';
-    const facts = { reason, advice: 'see "When a replica cannot heal" in docs/fleet.md' };
+    const facts = { reason, advice: 'see "When a replica cannot heal" in docs/recovery.md' };
     this.#problems.report('foreign leader', reason === undefined ? undefined : { level: 'warn', message, facts });
   }
 

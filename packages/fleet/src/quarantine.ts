@@ -20,7 +20,7 @@ export const quarantineTimeoutMs = 20_000;
 
 const healingAdvice =
   'nothing was changed, because no quorum of the other voters has confirmed that this data is not needed. Start them, ' +
-  'and then this replica. If that is impossible, keep the data directory and see "When a replica cannot heal" in docs/fleet.md';
+  'and then this replica. If that is impossible, keep the data directory and see "When a replica cannot heal" in docs/recovery.md';
 
 const retryPauseMs = 250;
 

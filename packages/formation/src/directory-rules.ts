@@ -90,9 +90,9 @@ export type StartDecision =
 export const noNeighbors: Neighbors = { running: [], starting: [], others: [] };
 
 const start: StartDecision = { at: 'start' };
-const abandonAdvice = 'see "Abandon a recovery, or insist on it" in docs/fleet.md';
+const abandonAdvice = 'see "Abandon a recovery, or insist on it" in docs/recovery.md';
 const restoreAdvice =
-  'No data was changed. Move the contents of this directory aside, and start the replica again: see "Restore a fleet from a backup" in docs/fleet.md';
+  'No data was changed. Move the contents of this directory aside, and start the replica again: see "Restore a fleet from a backup" in docs/recovery.md';
 
 /** Whether {@link decideStart} depends on the neighbors. Otherwise a restart waits for none. */
 export function dependsOnNeighbors(own: MemberDirectory, settings: StartSettings): boolean {
@@ -190,7 +190,7 @@ function checkSurvivor(own: MemberDirectory, settings: StartSettings): StartDeci
   if (members.length === 0 && isInitialMember(own, settings)) return undefined;
   return reject(
     `cannot force a new cluster: member ${formatId(memberId)} was removed, or had not finished joining. No data was changed. ` +
-      'Use another survivor, or restore this store: see "Quorum is lost" in docs/troubleshooting.md',
+      'Use another survivor, or restore this store: see "Quorum is lost" in docs/recovery.md',
   );
 }
 
@@ -322,7 +322,7 @@ function checkSettings(own: Lineage, settings: StartSettings, names: SettingName
     return reject(
       `the data directory belongs to a member of cluster ${formatId(own.clusterId)}, which cannot run alone. Open it with ` +
         `the cluster option that the application uses. If the other members are lost, see "Recover a fleet from one voter" ` +
-        'in docs/fleet.md',
+        'in docs/recovery.md',
     );
   }
   // Members with the state `existing` wait to be added, and bootstrap nothing.

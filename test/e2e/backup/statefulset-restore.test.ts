@@ -1,4 +1,4 @@
-/** Runs the restore of "Restore a StatefulSet" in docs/backup.md, with directories in place of the volumes. */
+/** Runs the restore of "Restore a StatefulSet" in docs/recovery.md, with directories in place of the volumes. */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
@@ -7,7 +7,7 @@ import { commandPath } from '../../support/cli/command-path.ts';
 import { runCommand, runKvctl } from '../../support/cli/kvctl.ts';
 import { KvdCluster } from '../../support/servers/kvd-process.ts';
 
-const page = readFileSync(new URL('../../../docs/backup.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/recovery.md', import.meta.url), 'utf8');
 const [, , restore] = [...page.split('### Restore a StatefulSet')[1]!.matchAll(/```sh\n([^`]+)```/g)].map(
   (match) => match[1]!,
 );

@@ -18,7 +18,7 @@ import { recoveryCommands } from '../../support/storage/recovery-commands.ts';
 
 const limitMs = 60_000;
 const needle = 'the needle in both files';
-const manual = readFileSync(join(root, 'docs', 'troubleshooting.md'), 'utf8');
+const manual = readFileSync(join(root, 'docs', 'recovery.md'), 'utf8');
 
 /** Runs a member. `flags` are those that a procedure adds to the usual ones. */
 interface Host {

@@ -11,7 +11,7 @@ export interface RecoveryCommands {
   readonly flags: string[];
 }
 
-export function recoveryCommands(heading: string, directory: string, page = 'troubleshooting.md'): RecoveryCommands {
+export function recoveryCommands(heading: string, directory: string, page = 'recovery.md'): RecoveryCommands {
   const section = sectionOf(heading, page);
   const commands = commandsOf(section, page).replace(/^kvd <usual flags>.*/, '');
   const kvctl = `kvctl() { "${process.execPath}" "${kvctlProgram}" "$@"; }`;

@@ -7,7 +7,7 @@ import type { PeerMember } from '@quorate/proto';
 import { StartError } from './start-error.ts';
 
 /** Points to the table of recovery procedures, from which start/recovery.ts chooses. */
-export const recoveryGuide = 'see "Recover from corrupt or missing files" in docs/troubleshooting.md';
+export const recoveryGuide = 'see "Recover from corrupt or missing files" in docs/recovery.md';
 
 /**
  * `unusable` data is corrupt, incomplete or a copy of a running member's. `diverged` data is intact,

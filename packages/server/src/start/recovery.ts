@@ -1,6 +1,6 @@
 /**
  * The one place that chooses the recovery procedure for a corrupt or missing store or WAL. The table
- * in docs/troubleshooting.md has the same cases, and a section for each procedure.
+ * in docs/recovery.md has the same cases, and a section for each procedure.
  */
 import { readConsistentIndex } from '@quorate/apply';
 import { buckets } from '@quorate/backend';

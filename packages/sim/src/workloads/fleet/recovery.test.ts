@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { simulate } from '../testing/fleet-scenario.ts';
 
 const bump = 1_000_000_000;
-const abandonText = 'see "Abandon a recovery, or insist on it" in docs/fleet.md';
+const abandonText = 'see "Abandon a recovery, or insist on it" in docs/recovery.md';
 
 test('a recovered fleet continues above the old revisions, also on the members that join it', () =>
   simulate(1, async (s) => {
