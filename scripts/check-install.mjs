@@ -1,5 +1,5 @@
 /**
- * Installs a tarball or a Git URL of the package in a temporary project, and runs the README's program
+ * Installs a tarball or a Git URL of the package in a temporary project, and runs the README's programs
  * and check-recovery.mjs there. It needs only Node.js and npm, so that it also runs on macOS and
  * Windows.
  *
@@ -22,11 +22,13 @@ try {
   writeFileSync(join(cwd, 'package.json'), JSON.stringify({ dependencies: { quorate } }));
   // On Windows, npm is a batch file that needs a shell.
   execSync('npm install --no-audit --no-fund', { cwd, stdio: 'inherit' });
-  writeFileSync(join(cwd, 'app.mjs'), readmeProgram());
+  const outputs = ['hello\n', "sent a receipt for 30\nMap(1) { 'order/1' => { total: 30 } }\n"];
   for (const directory of ['a new', 'an existing']) {
-    const output = execFileSync(process.execPath, ['app.mjs'], { cwd, encoding: 'utf8', timeout: 60_000 });
-    assert.equal(output, 'hello\ngreeting is now hello again\n');
-    console.log(`the README's program works on ${process.platform} with ${directory} data directory`);
+    for (const [i, expected] of outputs.entries()) {
+      writeFileSync(join(cwd, 'app.mjs'), readmeProgram(i));
+      assert.equal(execFileSync(process.execPath, ['app.mjs'], { cwd, encoding: 'utf8', timeout: 60_000 }), expected);
+    }
+    console.log(`the README's programs work on ${process.platform} with ${directory} data directory`);
   }
   copyFileSync(new URL('check-recovery.mjs', import.meta.url), join(cwd, 'check-recovery.mjs'));
   execFileSync(process.execPath, ['check-recovery.mjs'], { cwd, stdio: 'inherit', timeout: 300_000 });
@@ -34,9 +36,8 @@ try {
   rmSync(cwd, { recursive: true, force: true, maxRetries: 5 });
 }
 
-/** Returns the first program of the installed README. */
-function readmeProgram() {
+/** Returns a program of the installed README. */
+function readmeProgram(index) {
   const readme = readFileSync(join(cwd, 'node_modules', 'quorate', 'README.md'), 'utf8');
-  const [, program] = /^```js$([\s\S]*?)^```$/m.exec(readme);
-  return program;
+  return [...readme.matchAll(/^```js$([\s\S]*?)^```$/gm)][index][1];
 }

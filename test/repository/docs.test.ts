@@ -149,7 +149,7 @@ describe('names', () => {
   });
 
   test('error codes are listed in the row of their status', () => {
-    const [, table = ''] = documentOf('docs/client.md').text.split('### Codes');
+    const [, table = ''] = read('docs/api/client.md').split('### RpcError\n');
     const rows = table.split('\n').filter((line) => /^\| \d/.test(line));
     const cells = rows.map((row) =>
       row.split('|').map((cell) => [...cell.matchAll(/`(\w+)`/g)].map(([, word]) => word!)),
@@ -177,6 +177,7 @@ describe('names', () => {
       'config-file',
       'ignore-scripts',
       'pack-destination',
+      'silent',
       'external-memory-accounted-in-global-limit',
       'heap-growing-percent',
       'import',

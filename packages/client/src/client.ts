@@ -8,7 +8,8 @@ import type { Limits } from './common/time-limits.ts';
 import { Services } from './services.ts';
 
 /**
- * A client for one cluster. It connects on the first call.
+ * A client for one cluster. It connects on the first call. Lease, member and cluster ids are `bigint`,
+ * and `JSON.stringify` of a response writes them as strings.
  *
  * @example
  * ```ts

@@ -87,12 +87,20 @@ interface CommonOptions extends PortOptions {
    * Whether this member serves linearizable reads from its own state, under a read lease. Writes
    * then wait for this member, and for up to 600 ms if it fails. It assumes that clock rates differ
    * by at most 25%, and prevents a rollback to 0.10.0. Default: false.
+   *
+   * It suits a replicated service that mostly reads. Without `thread`, writes also wait for this
+   * replica's event loop, so a busy service needs both options.
    */
   readonly localReads?: boolean | undefined;
   /**
    * Runs the member in a [worker thread](../embedding.md#a-thread-for-the-member), so that a busy
    * event loop does not delay the cluster. It cannot be combined with `meter`, `clock` or
-   * `addServices`. Default: false.
+   * `addServices`; use `listenMetricsUrls` and `listenClientUrls` instead. Any restart can turn it on
+   * or off. Default: false. Without it, persistent delays cause one warning:
+   * `the event loop keeps delaying Raft`.
+   *
+   * The heap and event loop metrics describe the member's thread. If the application is blocked,
+   * `/readyz` fails after about a second, and `/livez` after 30 s.
    *
    * `isLeader` and `leader` can be 100 ms old. If the thread stops responding for 5 s, they are
    * false and 0n, and the process warns.
@@ -143,7 +151,8 @@ export interface DurableOptions extends CommonOptions {
    * there is a `cluster`. Other differences in known options cause a warning.
    *
    * Files that root creates belong to the directory's owner. A process with a read-only mount can
-   * attach, but never takes over.
+   * attach, but never takes over. If the owner runs as an administrator on Windows, only administrators
+   * can attach.
    *
    * Without `thread`, the others wait while the owner's event loop is blocked, and it warns once if
    * that lasts over a second.

@@ -51,6 +51,15 @@ const leaveTimeoutMs = 30_000;
  * An open embedded member. Keys and values are UTF-8 strings or bytes. Buffers that you pass may be
  * modified as soon as the call returns. Do not modify buffers that you receive, because watchers of
  * the same key share them.
+ *
+ * Without a quorum, calls reject after a few seconds, not counting time in which the event loop was
+ * blocked. An [exactly-once write](../guarantees.md#exactly-once-writes) rejects when its retries end.
+ * These calls wait for a quorum instead: opening a session, acquiring a lock, campaigning, reads with
+ * `timeoutMs`, and writes with `retry: 'always'`.
+ *
+ * The [read cache](../embedding.md#the-read-cache) also works with `thread`, and serves the cache recipe
+ * and the session stores. It skips values above 256 KiB. `kv.get`, `entry`, `getMany`, lists and calls with
+ * `requireLeader` always go to the member.
  */
 export class Quorate extends Services {
   readonly #parts: Parts;

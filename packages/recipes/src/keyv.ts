@@ -37,6 +37,8 @@ const prefix = 'keyv/';
  * - Values must be serialized.
  * - A namespace is a key prefix, so clearing or iterating `users` includes the namespace
  *   `users:admins`.
+ * - Keyv 6 deletes one key at a time in `clear()` and `deleteMany()`, so they take one commit per key.
+ *   Its `clear()` lists the keys first, and so misses writes that were not awaited.
  * - With `useKeyPrefix: false`, avoid keys that start with another namespace and a colon. Writing
  *   or deleting one deletes that namespace's entry, and a miss can return it.
  *

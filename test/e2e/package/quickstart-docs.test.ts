@@ -52,9 +52,9 @@ class Project {
   }
 
   /** Starts a command that keeps running. */
-  start(command: string): CommandSession {
-    const script = `cd '${this.directory}'; ${command.replace('node ', 'exec node ')}`;
-    const session = new CommandSession(['/bin/sh', '-ec', script]);
+  start(command: string, env: Readonly<Record<string, string>> = {}): CommandSession {
+    const script = `cd '${this.directory}'; ${command.replace(/(?:node|kvctl|kvd) /, 'exec $&')}`;
+    const session = new CommandSession(['/bin/sh', '-ec', script], { PATH: this.#path, ...env });
     onTestFinished(() => session.kill());
     return session;
   }
@@ -139,6 +139,40 @@ test('the one-host guide runs a service, and restores it', needs('date'), async 
   await project.until('kvctl --data-dir data get hello', 'world');
   restored.signal('SIGINT');
   expect(await restored.ended()).toMatchObject({ end: 0 });
+});
+
+test('the one-host guide restores a continuous backup, and shows the data', needs('mv'), async () => {
+  const [port, peerPort] = await freePorts(2);
+  const page = read('docs/shared-directory.md').replaceAll(':2379', `:${port}`);
+  const commands = blocks(page, 'sh');
+  const [start, put] = commands;
+  const [record, restore, get, serve] = ['backup run', 'backup restore', 'get --prefix', 'kvd '].map(
+    (words) => commands.find((command) => command.includes(words))!,
+  );
+  const options = /Add `(.+?)` and `(.+?)` to the options/.exec(page)!.slice(1).join(', ');
+  const dashboard = /<(http:\S+dashboard)>/.exec(page)![1]!;
+  const project = new Project();
+  project.save('service.mjs', blocks(page, 'javascript')[0]!.replace('shared: true', `$&, ${options}`));
+
+  const service = project.start(start!);
+  await project.until(put!, 'OK');
+  expect(await project.run(get!)).toBe('hello\nworld\n');
+  expect((await fetch(dashboard)).status).toBe(200);
+  const recorder = project.start(record!);
+  await project.until('kvctl backup verify backups', '');
+  await project.run('kvctl --data-dir data put hello again');
+  await project.until('kvctl backup changes backups', 'again');
+  await Promise.all([service.kill(), recorder.kill()]);
+
+  await project.run(`mv data data.old\n${restore}`);
+  const url = `http://127.0.0.1:${port}`;
+  project.start(serve!, {
+    KVD_LISTEN_CLIENT_URLS: url,
+    KVD_ADVERTISE_CLIENT_URLS: url,
+    KVD_LISTEN_PEER_URLS: `http://127.0.0.1:${peerPort}`,
+  });
+  await project.until(get!.replace('--data-dir data', `--endpoints ${url}`), 'hello\nagain\n');
+  expect((await fetch(dashboard)).status).toBe(200);
 });
 
 const hasTools = ['curl', 'openssl'].every((name) => findProgram(name) !== undefined);

@@ -3,7 +3,12 @@
 import { noOptions, type OptionTable, parseOptions } from '../common/check-options.ts';
 import type { RetryMode } from './call-retry.ts';
 
-/** Options that apply to a single call. */
+/**
+ * Options that apply to a single call. An embedded member's `compact()` and `close()` take none.
+ *
+ * `tryWithLock`, `tryLock`, `unlock`, `resign`, `keepAliveOnce` and `session.close` have a default timeout
+ * of 15 seconds. Watches, keep-alives and lock acquisition wait indefinitely.
+ */
 export interface CallOptions {
   /**
    * Total timeout in milliseconds, including connecting, retries and backoff. `Infinity` disables

@@ -5,7 +5,10 @@ import type { OpenChannel } from '../transport/channel.ts';
 import { type GrpcOptions, transportNames } from '../transport/transport-options.ts';
 import type { UserOptions } from './login.ts';
 
-/** Options for connecting to a cluster. */
+/**
+ * Options for connecting to a cluster. As in etcd's clients, `HTTPS_PROXY` and `NO_PROXY` apply to all
+ * remote endpoints, with or without TLS.
+ */
 export interface ClientOptions extends GrpcOptions, UserOptions {
   /**
    * One or more endpoints, as `host:port`, `http(s)://host:port` or `unix:///path`. The

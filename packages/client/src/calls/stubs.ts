@@ -22,7 +22,14 @@ type UnaryNames<Methods> = {
 /** The unary methods of one service. */
 type ServiceStubs<Methods> = { readonly [Name in UnaryNames<Methods>]: Stub<Methods[Name]> };
 
-/** The unary methods of the public services, by service. */
+/**
+ * The unary methods of the public services, by service.
+ *
+ * They include etcd's Lock and Election services, as `rpc.lock` and `rpc.election`. A `Lock` or `Campaign`
+ * call that failed or timed out is [safe to retry](../internals/locks.md) with the same lease, on any
+ * member. Such a call may still have acquired the lock, so revoke the lease if you give up. Do the same
+ * after a failed `Unlock` or `Resign`.
+ */
 export type Stubs = {
   readonly [Name in Exclude<keyof typeof services, 'peer'>]: ServiceStubs<(typeof services)[Name]['methods']>;
 };

@@ -32,7 +32,18 @@ interface Explained {
 
 /**
  * A call failed with something other than an etcd error, such as a timeout or an unreachable
- * cluster.
+ * cluster. A timeout has no `code`, and its `details` are `context deadline exceeded`.
+ *
+ * An HTTP service can map the `status` of this error or of a `KvError` like this:
+ *
+ * | HTTP | `status` | `code` of a `KvError` |
+ * |---|---|---|
+ * | 400: invalid request | `INVALID_ARGUMENT`, `OUT_OF_RANGE`, `NOT_FOUND`, `FAILED_PRECONDITION` | `emptyKey`, `requestTooLarge`, `tooManyOps`, `duplicateKey`, `keyNotFound`, `futureRev`, `compacted`, `leaseNotFound`, `leaseExist`, `leaseTtlTooLarge`, `learner`; user, role and member errors |
+ * | 503: retry later | `UNAVAILABLE`, `DEADLINE_EXCEEDED`, `RESOURCE_EXHAUSTED` | `noLeader`, `leaderChanged`, `timeout`, `timeoutLeaderFail`, `timeoutConnectionLost`, `timeoutWaitAppliedIndex`, `stopped`, `unhealthy`, `tooManyRequests`; `noSpace`, after space is freed |
+ * | 500: server-side error | all others | `permissionDenied`, `invalidAuthToken`, `corrupt` |
+ *
+ * After an error in the second row, a write may have taken effect. `authFailed` and `userEmpty` have the
+ * status `INVALID_ARGUMENT`, but concern the service's own credentials.
  */
 export class RpcError extends Error implements RpcFailure {
   static {

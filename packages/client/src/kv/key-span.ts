@@ -4,7 +4,11 @@ import { type Bytes, copyToBuffer, endOfPrefix, quoteKey, zeroKey } from '../com
 import type { OptionTable } from '../common/check-options.ts';
 import { warnOnce } from '../common/listener.ts';
 
-/** Selects the keys of a prefix that are in `[start, end)`. Both are full keys, including the prefix. */
+/**
+ * Selects the keys of a prefix that are in `[start, end)`. Both are full keys, including the prefix. A
+ * bound without the prefix causes a warning. So does a `start` that is greater than `end` in a reverse
+ * listing, because `start` is the lower bound there too.
+ */
 export interface KeyBounds {
   /** Inclusive lower bound, in either direction. Default: the start of the prefix. */
   readonly start?: Bytes | undefined;

@@ -55,6 +55,22 @@ type SynchronousResults = { readonly real: unknown } & { readonly [mock: string]
  * conflict, a client runs its transactions on the same key or prefix one at a time. One that keeps
  * losing gets priority over the transactions and updates of other processes too.
  *
+ * The commit checks that the transaction's keys have not changed, and then writes. By default, it can
+ * have at most 128 checks and 128 writes, as on etcd. A larger one rejects with `tooManyOps`.
+ *
+ * | operation | checks | writes |
+ * |---|---|---|
+ * | reading a key, even a missing one | 1 | |
+ * | `map` | 1, plus 1 for each stored key that it returns | |
+ * | writing or deleting a key that was read | | 1 |
+ * | writing or deleting any other key | 1, unless the transaction reads nothing | 1 |
+ * | an included condition | 1 | |
+ * | an included operation or prepared job | | 1 |
+ *
+ * Each key counts once, however often it is used. So a transaction can list and rewrite 127 keys, or
+ * move 63 listed keys to new names. With an included condition or job, stay within 120 of each.
+ * `finishOps()` returns two to seven operations.
+ *
  * @example
  * ```ts
  * await atomically(client, async (atomic) => {

@@ -68,7 +68,8 @@ const progressIntervalMs = 30_000;
 type Iteration<Value, Method extends 'keys' | 'values' | 'entries'> = ReturnType<ReadonlyMap<string, Value>[Method]>;
 
 /**
- * A read-only `Map` of the keys under a prefix, kept up to date by a watch.
+ * A read-only `Map` of the keys under a prefix, kept up to date by a watch. During an outage, it keeps
+ * its contents.
  *
  * @example
  * ```ts

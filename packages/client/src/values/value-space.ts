@@ -10,11 +10,15 @@ import { bytesCodec, jsonCodec, textCodec } from './value-codec.ts';
 import { Values } from './values.ts';
 
 /**
- * The base class of clients, embedded members and namespaces.
+ * The base class of clients, embedded members and namespaces. Only those subclasses have the method
+ * `namespace`.
  *
  * These rules hold for the options of every function, including `open`, locks and recipes:
  *
  * - Options are read once, during the call. Changing the object afterward has no effect.
+ * - An option that is `undefined` or `null` has its default, although most types reject `null`. The
+ *   exceptions are `endpoints`, `ifRevision` and the bounds of `deletePrefix`. They throw a TypeError,
+ *   so that a missing value cannot select localhost, make a write unconditional or delete more keys.
  * - A numeric string is converted to a number, and an empty one means the default. `ifRevision`,
  *   the `ttl` of a value, the `timeoutMs` of `open` and the options of `simulate` reject strings.
  * - A boolean in place of a number causes a warning. As the timeout or size limit of a call, it
@@ -23,6 +27,17 @@ import { Values } from './values.ts';
  *   TypeError. Some functions accept other unknown options with one process warning.
  * - With TypeScript's `exactOptionalPropertyTypes`, many options' types do not allow `undefined`,
  *   so omit them instead.
+ *
+ * A library that takes a `ValueSpace` should have `quorate` as a peer dependency. If it has its own,
+ * older copy instead, that copy's `atomically`, locks and recipes still work on your handle, with
+ * these limits:
+ *
+ * - TypeScript rejects the other copy's types.
+ * - All other objects, such as a `Session`, a `Queue` or an `UnrecoverableError`, must stay with the
+ *   copy that created them. Recognize errors by `code` or `name` instead of `instanceof`.
+ * - The older copy's queue reserves no space for workers, and committing its prepared job a second
+ *   time adds no job.
+ * - The older copy's `Election.observe` fails after a compaction instead of resuming.
  */
 export abstract class ValueSpace implements Space {
   abstract readonly kv: Kv;

@@ -22,8 +22,8 @@ export interface IfRevision {
 export interface PutValueOptions extends CallOptions {
   /**
    * Time to live in seconds: the key expires unless it is overwritten. A put without `ttl` makes
-   * the key permanent. The effective minimum is 2 (1.5 election timeouts). Many keys that expire at
-   * about the same time share leases, and may expire up to 5% late.
+   * the key permanent. The effective minimum is 2 (1.5 election timeouts). Up to 1,000 keys that expire
+   * at about the same time share a lease, and may expire up to 5% late. Revoking it deletes them all.
    *
    * As in etcd, the TTL does not count downtime, and restarts after a leader change or a restart of
    * a single-member cluster. If the exact time matters, as for a login code, use a `Cache`.
