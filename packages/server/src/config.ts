@@ -98,8 +98,8 @@ export interface MemberConfig {
    */
   readonly quotaBackendBytes: number;
   /**
-   * `--memory-budget-bytes`: the memory that [overload protection](../overload.md) keeps the member
-   * within. 0 follows the free memory of a container with a limit; a negative value disables it.
+   * `--memory-budget-bytes`: the memory that [overload protection](../space-and-memory.md#memory-limits)
+   * keeps the member within. 0 follows the free memory of a container with a limit; a negative value disables it.
    */
   readonly memoryBudgetBytes: number;
   /**
