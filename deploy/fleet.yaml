@@ -4,7 +4,7 @@
 #   kubectl create secret generic app-peer --from-literal=peers="$(openssl rand -base64 32)"
 #   kubectl apply -f deploy/fleet.yaml
 #
-# Any pod can be a voter, so the limits below apply to all of them. See "Deploy a fleet" in docs/fleet.md.
+# Any pod can be a voter, so the limits below apply to all of them. See "Deploy a fleet" in docs/fleet-operations.md.
 #
 # The volumes must be persistent. If a rollout is undone or superseded while a pod is down, Kubernetes deletes a second pod
 # without waiting for the first. Writes may then pause until one is back; with an emptyDir, the store could be lost.

@@ -23,7 +23,7 @@ export interface MonitoredReplica {
 /** Longer than it usually takes to move a seat back to a zone that has returned. */
 const unevenMaxMs = 600_000;
 
-export const setAsideAdvice = 'see "Set-aside data" in docs/fleet.md';
+export const setAsideAdvice = 'see "Set-aside data" in docs/fleet-operations.md';
 
 export class FleetMonitor {
   readonly #clock: Clock;

@@ -19,7 +19,7 @@ export interface DiscoveryOptions {
    */
   readonly bootstrapExpect?: number;
   /**
-   * Lets [any number of replicas](../fleet.md) run the same `open`. This
+   * Lets [any number of replicas](../fleet-operations.md) run the same `open`. This
    * many are voters; the others are spares that hold no data and replace voters that leave. Use 3
    * or 5. Requires `join`. Default: members are added and removed manually.
    */

@@ -145,7 +145,7 @@ export interface DurableOptions extends CommonOptions {
   /**
    * Lets several processes on this host open the directory, all with this option. One runs the
    * member and the others reach it through a socket; when it exits, another takes over. See
-   * [Run on one host](../shared-directory.md). Default: false.
+   * [Run on one host](../run-on-one-host.md). Default: false.
    *
    * `open` rejects a process with a different `name` or user id, or one that disagrees on whether
    * there is a `cluster`. Other differences in known options cause a warning.

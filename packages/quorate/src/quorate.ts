@@ -96,7 +96,7 @@ export class Quorate extends Services {
   }
 
   /**
-   * False while another process owns the [shared](../shared-directory.md) data directory
+   * False while another process owns the [shared](../run-on-one-host.md) data directory
    * and runs the member. At most one handle of a directory is its owner.
    */
   get isOwner(): boolean {

@@ -31,21 +31,26 @@ function examplesOf(page: string, languages = 'js'): [Example, ...Example[]] {
   ) as [Example, ...Example[]];
 }
 
-const [embeddedSetup, ...keyValue] = examplesOf('client.md', 'js|ts');
+const [embeddedSetup, ...keyValue] = examplesOf('key-value-api.md', 'js|ts');
 const connecting = keyValue.find(({ name }) => name === 'Connecting')!;
 const others = keyValue.filter((example) => example !== connecting);
-const recipes = ['queue.md', 'scheduler.md', 'locks.md', 'pubsub.md', 'recipes.md', 'job-patterns.md'].flatMap((page) =>
-  examplesOf(page, 'js|ts').map(({ name, code }) => ({ name: `${page}: ${name}`, code })),
-);
+const recipes = [
+  'job-queue.md',
+  'scheduler.md',
+  'locks.md',
+  'pubsub.md',
+  'rate-limiter-cache-and-sessions.md',
+  'job-patterns.md',
+].flatMap((page) => examplesOf(page, 'js|ts').map(({ name, code }) => ({ name: `${page}: ${name}`, code })));
 const [opening] = examplesOf('embedding.md');
 const modeling = examplesOf('data-modeling.md', 'js|ts');
 /** Pages on which each example is a complete program. */
 const programs = [
-  'clusters.md',
+  'fixed-clusters.md',
 
   'monitoring.md',
-  'serving.md',
-  'shared-directory.md',
+  'serve-other-clients.md',
+  'run-on-one-host.md',
   'unit-testing.md',
 ].flatMap((page) => examplesOf(page).map(({ code }, i) => ({ name: `${page} (${i + 1})`, code })));
 
@@ -96,14 +101,16 @@ describe('with a cluster', () => {
     expect(exitCode).toBe(0);
   }
 
-  test('docs/client.md shows both setups, and each other example shows its output', () => {
+  test('docs/key-value-api.md shows both setups, and each other example shows its output', () => {
     expect(embeddedSetup.code).toContain('await open({');
     expect(connecting.code).toContain('new Client({');
     expect(others.length).toBeGreaterThanOrEqual(11);
     for (const { code, name } of others) expect(promised(code), name).not.toEqual([]);
   });
 
-  test.each(others)('docs/client.md: $name', ({ code }) => expectPromised(`${connecting.code}${code}${closeLine}`));
+  test.each(others)('docs/key-value-api.md: $name', ({ code }) =>
+    expectPromised(`${connecting.code}${code}${closeLine}`),
+  );
 
   test.each(recipes.map(completed))('docs/$name', ({ code }) => {
     const connectLine = /^const db = .*\n/m.exec(connecting.code)![0];
@@ -117,7 +124,7 @@ function programOf(name: string, setup: Example, examples: readonly Example[]): 
 }
 
 const embedding = programOf('embedding.md', opening, []);
-const embeddedKeyValue = programOf('client.md on an embedded member', embeddedSetup, others);
+const embeddedKeyValue = programOf('key-value-api.md on an embedded member', embeddedSetup, others);
 /** The test of the installation runs the README's first program. */
 const readme = { name: '../README.md', code: examplesOf('../README.md')[1]!.code };
 
@@ -169,7 +176,7 @@ test('after the erasure in docs/data-modeling.md, no remaining file contains the
 });
 
 test('the table of common errors has the text of each mistake', async () => {
-  const page = readFileSync(join(root, 'docs', 'troubleshooting.md'), 'utf8');
+  const page = readFileSync(join(root, 'docs', 'errors.md'), 'utf8');
   const table = page.split('## Common errors')[1]!.split('\n#')[0]!;
   const texts = [...table.matchAll(/^\| (`.*?`) \|/gm)].flatMap(([, cell]) => cell!.slice(1, -1).split('`, `'));
   const db = await open({ inMemory: true });

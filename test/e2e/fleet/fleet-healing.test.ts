@@ -61,7 +61,7 @@ function restore(copy: string, dataDir: string): void {
 
 /** Runs the commands of "Set-aside data" on free ports, and returns the output of the last one. */
 async function readSetAside(directory: string, copy: string): Promise<string> {
-  const section = readFileSync('docs/fleet.md', 'utf8').split('### Set-aside data')[1]!;
+  const section = readFileSync('docs/fleet-operations.md', 'utf8').split('### Set-aside data')[1]!;
   const [client, peer] = await freePorts(2);
   const [serve, read] = [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, script]) =>
     script!

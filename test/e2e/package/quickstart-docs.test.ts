@@ -1,5 +1,5 @@
 /**
- * Follows docs/quickstart.md, docs/shared-directory.md and docs/production.md, with free ports, in
+ * Follows docs/quickstart.md, docs/run-on-one-host.md and docs/run-a-fleet.md, with free ports, in
  * projects that link to the built package.
  */
 import { execFile } from 'node:child_process';
@@ -118,7 +118,7 @@ test('the quickstart grows its program to three replicas, and kills one', needs(
 });
 
 test('the one-host guide runs a service, and restores it', needs('date'), async () => {
-  const page = read('docs/shared-directory.md');
+  const page = read('docs/run-on-one-host.md');
   const [start, put, , backUp, restore] = blocks(page, 'sh');
   const project = new Project();
   // The member's thread can serve kvctl before the program has installed its signal handlers.
@@ -143,7 +143,7 @@ test('the one-host guide runs a service, and restores it', needs('date'), async 
 
 test('the one-host guide restores a continuous backup, and shows the data', needs('mv'), async () => {
   const [port, peerPort] = await freePorts(2);
-  const page = read('docs/shared-directory.md').replaceAll(':2379', `:${port}`);
+  const page = read('docs/run-on-one-host.md').replaceAll(':2379', `:${port}`);
   const commands = blocks(page, 'sh');
   const [start, put] = commands;
   const [record, restore, get, serve] = ['backup run', 'backup restore', 'get --prefix', 'kvd '].map(
@@ -179,12 +179,12 @@ const hasTools = ['curl', 'openssl'].every((name) => findProgram(name) !== undef
 
 test('the production guide runs a fleet, and restores it', needs('curl and openssl', hasTools), async () => {
   const [peerPort, metricsPort] = await freePorts(2);
-  const page = read('docs/production.md')
+  const page = read('docs/run-a-fleet.md')
     .replaceAll('10.0.0.', '127.0.0.')
     .replaceAll(':2380', `:${peerPort}`)
     .replaceAll(/:2381\b/g, `:${metricsPort}`);
   const [secret, start, ready, status] = blocks(page, 'sh');
-  const [, , , backUp, restore] = blocks(read('docs/shared-directory.md'), 'sh');
+  const [, , , backUp, restore] = blocks(read('docs/run-on-one-host.md'), 'sh');
   const hosts = [new Project(), new Project(), new Project()];
   const first = hosts[0]!;
   const secretPath = join(first.directory, 'peer-secret');

@@ -1,5 +1,5 @@
 /**
- * Introduces and rotates the peer secret under writes, as docs/security.md describes, and checks
+ * Introduces and rotates the peer secret under writes, as docs/tls-and-authentication.md describes, and checks
  * that the peer port then rejects callers without it.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -95,7 +95,7 @@ for (const layout of ['a symbolic link', 'a mount point'] as const) {
 
       test.for([
         ['A member has diverged', 'troubleshooting.md'],
-        ['Set-aside data', 'fleet.md'],
+        ['Set-aside data', 'fleet-operations.md'],
       ] as const)('%s starts kvd only on a complete, new copy', async ([heading, page]) => {
         const { home, run } = await prepare(layout);
         // This kvd prints its data directory.

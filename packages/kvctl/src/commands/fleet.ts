@@ -56,7 +56,8 @@ function isUnavailable(error: unknown): boolean {
 
 /** Describes what a member knows without a quorum. */
 async function missingQuorumHint({ open }: Session): Promise<ByteString> {
-  const advice = 'Start the missing voters. If they are lost, see "Recover a fleet from one voter" in docs/recovery.md.\n';
+  const advice =
+    'Start the missing voters. If they are lost, see "Recover a fleet from one voter" in docs/recovery.md.\n';
   // The first client is backing off from the endpoints that had no leader.
   const list = await open()
     .cluster.memberList({ linearizable: false }, { timeoutMs: localTimeoutMs })

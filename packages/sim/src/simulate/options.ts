@@ -99,7 +99,7 @@ export interface RunContext<Embedded extends boolean = false> extends ProcessCon
 /** Options of {@link simulate}. The functions run once per seed, and more often after a failure. */
 export interface SimulateOptions<Result = unknown, Embedded extends boolean = false> {
   /**
-   * Gives each spawned process an [embedded member](../simulation.md#embedded-members), which
+   * Gives each spawned process an [embedded member](../simulation-testing.md#embedded-members), which
    * crashes with it and can lose its unsynced writes. Default: false.
    *
    * A member that no process embeds runs on its own, and the `db` of `setup`, `run` and `check` is
