@@ -15,7 +15,7 @@ export interface Release {
   readonly exceptions: readonly Exception[];
 }
 
-/** A test that must fail. The upgrade guides list each of these changes. */
+/** A test that must fail. The changelog lists each of these changes. */
 export interface Exception {
   readonly test: string;
   /** Part of the failure message, so that the test cannot start to fail for another reason. */
