@@ -114,6 +114,8 @@ fills_volume() {
   root=$(volume_root)
   own_kib=$(files_kib "$directory/" -maxdepth 1 \( -name 'kvd-*.db' -o -name untested.db \))
   manual_kib=$(files_kib "$directory/" -maxdepth 1 -name '*.db' ! -name 'kvd-*.db' ! -name 'untested.db*' ! -name '[0-9]*T*Z.db')
+  # Files that keep growing must not pass for manual snapshots.
+  [ "$manual_kib" -le $((own_kib / 2)) ] || manual_kib=0
   other_kib=$(files_kib "$root" -xdev \( -name trial -o -name trial.restoring \) -prune -o \
     ! -name 'kvd-*.db*' ! -name 'untested.db*' ! -name '[0-9]*T*Z.db' ! -name '[0-9]*T*Z.changes' ! -name full.part)
   used_kib=$(df -Pk "$directory/" | awk 'NR == 2 { print $3 }')

@@ -234,9 +234,16 @@ describe('backup.sh', needs('date'), () => {
     test.each(['log', '../app.db', 'app/app.db'])('does not let manual snapshots hide %s', (name) => {
       addSnapshots([1, 2, 3, 4, 5]);
       mkdirSync(dirname(join(backups, name)), { recursive: true });
-      for (const file of [name, 'a.db', 'b.db', 'c.db', 'd.db', 'e.db'])
-        writeFileSync(join(backups, file), randomBytes(2 ** 20));
-      const { status, stderr } = backUp({ COPIES: '11' });
+      for (const file of [name, 'a.db', 'b.db']) writeFileSync(join(backups, file), randomBytes(2 ** 20));
+      const { status, stderr } = backUp({ COPIES: '8' });
+      expect([status, files().filter((file) => /^\dd$/.test(file))]).toEqual([1, ['1d', '2d', '3d', '4d', '5d']]);
+      expect(stderr).toMatch(/other files have filled the volume/);
+    });
+
+    test('does not take a growing database for a manual snapshot', () => {
+      addSnapshots([1, 2, 3, 4, 5]);
+      for (const file of ['a.db', 'b.db', 'c.db', 'd.db']) writeFileSync(join(backups, file), randomBytes(2 ** 20));
+      const { status, stderr } = backUp({ COPIES: '9' });
       expect([status, files().filter((file) => /^\dd$/.test(file))]).toEqual([1, ['1d', '2d', '3d', '4d', '5d']]);
       expect(stderr).toMatch(/other files have filled the volume/);
     });
