@@ -55,15 +55,18 @@ export class Kv {
   readonly turns: ConflictQueues;
   /** @internal See `Caller.storeReplacedAtMs` and `Caller.dialCount`. An application's wrapper or mock may lack it. */
   readonly storeReplacement?: { readonly atMs: number; readonly dialCount: number };
-  /** @internal Identifies the handle and its namespace. An application's wrapper or mock may lack it. */
-  readonly scope?: () => Scope;
+  /**
+   * @internal Identifies the handle and its namespace. An application's wrapper or mock may lack it. It is
+   * not a function, because a wrapper may expect every method to return a promise.
+   */
+  readonly scope?: { readonly get: () => Scope };
   readonly #caller: Caller;
 
   /** @internal */
   constructor(caller: Caller) {
     this.#caller = caller;
     this.turns = caller.turns ?? new ConflictQueues();
-    this.scope = () => scopeOf(caller);
+    this.scope = { get: () => scopeOf(caller) };
     this.storeReplacement = {
       get atMs() {
         return caller.storeReplacedAtMs ?? 0;

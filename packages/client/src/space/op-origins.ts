@@ -18,7 +18,7 @@ const originKey = Symbol.for('quorate.origin');
 
 /** Returns undefined for a mock, and for a handle of 0.16.0 or older. */
 export function scopeOfSpace(space: Space): Scope | undefined {
-  return space.kv.scope?.();
+  return space.kv.scope?.get();
 }
 
 /** Marks a new condition as belonging to `space`, and returns it. */

@@ -5,9 +5,11 @@
 import { inspect } from 'node:util';
 import { brand, type Key, keyToBytes } from '@quorate/base';
 import { type Compare, KvError, type RequestOp, TxnRequest, type TxnResponse } from '@quorate/proto';
+import type { CallOptions } from '../calls/call-options.ts';
 import type { Scope } from '../calls/caller-access.ts';
 import { quoteKey } from '../common/bytes.ts';
 import { requestOf } from '../common/check-options.ts';
+import { isTransient } from '../common/error-kinds.ts';
 import { warnOnce } from '../common/listener.ts';
 import { type KeySpan, singleKeySpan } from '../kv/key-span.ts';
 import { op } from '../kv/txn.ts';
@@ -67,9 +69,15 @@ export class Included {
   }
 
   /** Rejects with `noSpace` if new jobs would use the workers' reserve. A commit that completes a job may use it. */
-  async admitJobs(): Promise<void> {
+  async admitJobs({ timeoutMs }: CallOptions): Promise<void> {
     const admissions = this.#origins.flatMap(({ admit }) => admit ?? []);
-    if (admissions.length === this.#origins.length) await Promise.all(admissions.map((admit) => admit()));
+    if (admissions.length < this.#origins.length) return;
+    try {
+      await Promise.all(admissions.map((admit) => admit()));
+    } catch (error) {
+      // The check has the handle's default timeout, which must not shorten the caller's.
+      if (timeoutMs === undefined || !isTransient(error)) throw error;
+    }
   }
 
   /** Returns the whole commit. Its failure branch ends with a probe for each condition, which evaluates it alone. */

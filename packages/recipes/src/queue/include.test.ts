@@ -1,5 +1,12 @@
 /** Tests jobs and runs that are added or completed by `include` in `atomically`. */
-import { atomically, ConditionFailedError, type ValueSpace } from '@quorate/client';
+import {
+  atomically,
+  type CallOptions,
+  ConditionFailedError,
+  RpcError,
+  StatusCode,
+  type ValueSpace,
+} from '@quorate/client';
 import { describe, expect, test } from 'vitest';
 import { Queue } from '../queue.ts';
 import { schedule } from '../scheduler.ts';
@@ -47,6 +54,21 @@ describe('adding', () => {
     expect(runCount).toBe(2);
   });
 
+  test('prepare works on a wrapper that expects a promise from every method of kv', async () => {
+    const { db, queue } = new QueueCluster<string>();
+    const wrap = <T extends object>(target: T, around: (result: unknown) => unknown, own: object = {}): T =>
+      new Proxy(target, {
+        get(_, name) {
+          const member: unknown = Reflect.get(name in own ? own : target, name);
+          return typeof member === 'function' ? (...args: unknown[]) => around(member.apply(target, args)) : member;
+        },
+      });
+    const kv = wrap(db.kv, (result) => (result as Promise<unknown>).finally(() => {}));
+    const wrapped = wrap(db, (result) => result, { kv });
+    await wrapped.kv.txn({ success: new Queue(wrapped, 'tasks').prepare('job').ops });
+    expect((await queue.counts()).ready).toBe(1);
+  });
+
   test.each([
     ['', 'a/'],
     ['a/', ''],
@@ -82,6 +104,18 @@ describe("in the workers' reserve", () => {
     expect([cluster.state['sold'], (await queue.counts()).ready]).toEqual([undefined, 1]);
     await db.kv.txn({ success: queue.prepare('second').ops });
     expect((await queue.counts()).ready).toBe(2);
+  });
+
+  test('a check that times out rejects only a transaction without its own timeoutMs', async () => {
+    const cluster = new QueueCluster<string>();
+    const { db, queue } = cluster;
+    const timeout = new RpcError({ status: StatusCode.DEADLINE_EXCEEDED, details: '', endpoint: '', sent: true });
+    db.memberStatus = () => Promise.reject(timeout);
+    const add = (options: CallOptions): Promise<void> =>
+      atomically(db, ({ include }) => include(queue.prepare('job')), options);
+    await expect(cluster.settle(add({}))).rejects.toBe(timeout);
+    await cluster.settle(add({ timeoutMs: 60_000 }));
+    expect((await queue.counts()).ready).toBe(1);
   });
 
   test('a commit that completes a job can add the next one', async () => {
