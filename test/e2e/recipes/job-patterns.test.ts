@@ -250,6 +250,32 @@ test('one job at a time per key drains a store that its events have filled', asy
   expect({ stdout, code }).toEqual({ stdout: '{"hadEvents":true,"missed":0}', code: 0 });
 });
 
+test('one job at a time per key does not slow down after failures of earlier events', async () => {
+  const { stdout, code } = await runModule(`
+    import { setTimeout as sleep } from 'node:timers/promises';
+    import { atomically, open } from 'quorate';
+    import { Queue } from 'quorate/queue';
+    const db = await open({ inMemory: true });
+    const [failed, ran, delays] = [new Set(), [], new Set()];
+    const log = (event) => {
+      if (failed.has(event)) return ran.push(event);
+      failed.add(event);
+      throw new Error('unavailable');
+    };
+    const console = { log, error() {} };
+    ${pageCode('const events =', 'function add(')}
+    // Records each delay instead of waiting for it.
+    const work = events.work.bind(events);
+    events.work = (handler) =>
+      work((job) => handler({ ...job, snooze: (delayMs) => (delays.add(delayMs), job.snooze(0)) }));
+    for (let n = 0; n < 30; n++) await add('ada', n);
+    ${pageCode('const worker = events.')}
+    while ((await db.json.count('events/')) > 0) await sleep(20);
+    process.stdout.write(JSON.stringify({ ran, delays: [...delays] }), () => process.exit());
+  `);
+  expect({ ...JSON.parse(stdout), code }).toEqual({ ran: [...Array(30).keys()], delays: [1_000, 0], code: 0 });
+});
+
 test('stored schedules follow rapid changes during a run, survive an invalid one, and leave nothing behind', async () => {
   const { stdout, stderr, code } = await runModule(`
     import { once, EventEmitter } from 'node:events';
