@@ -29,7 +29,7 @@ const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 function blocks(page: string, language: string): string[] {
   const pattern = new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, 'gm');
   // The wrappers on the PATH replace npx, which takes a second to start.
-  return [...page.matchAll(pattern)].map((match) => match[1]!.replaceAll('npx --no -- ', ''));
+  return [...page.matchAll(pattern)].map((match) => match[1]!.replaceAll(/npx --no -- |node_modules\/\.bin\//g, ''));
 }
 
 /** Derives the rehearsal from the commands of a restore, as the one-host guide describes. */
@@ -159,9 +159,9 @@ test('the one-host guide restores a continuous backup, and shows the data', need
   expect(await project.run(get!)).toBe('hello\nworld\n');
   expect((await fetch(dashboard)).status).toBe(200);
   const recorder = project.start(record!);
-  await project.until('kvctl backup verify backups', '');
+  await project.until('kvctl backup verify backups; echo verified', 'verified');
   await project.run('kvctl --data-dir data put hello again');
-  await project.until('kvctl backup changes backups', 'again');
+  await project.until('kvctl backup changes backups', 'PUT hello');
   await Promise.all([service.kill(), recorder.kill()]);
 
   await project.run(`mv data data.old\n${restore}`);
