@@ -73,7 +73,7 @@ export class StorePinnedRead extends StoreReadTxn implements PinnedRead {
 
   *cacheList({ revisions, ids }: RowVersions, { bytes, missing }: RowList, limits: LocateLimits): Steps<void> {
     const { cache } = this.#parts.rows;
-    if (cache === undefined) return;
+    if (cache === undefined || !cache.admitsList(ids.length - missing.length / 2)) return;
     const reader = new Reader(bytes);
     let step = { row: 0, at: 0 };
     for (let i = 0, gap = 0; i < ids.length; i++) {

@@ -73,6 +73,35 @@ describe('the ring', () => {
     expect([...sizes, cache.sizeBytes]).toEqual([0, 320 * 1024, 8 * mebibyte]);
   });
 
+  test('stops growing for keys that are listed as they change, alongside others that do not', () => {
+    const [staticCount, changingCount] = [3_000, 500];
+    const versions = new Map<number, number>();
+    const isCurrent = (record: Buffer): boolean => versions.get(record.readUInt32LE(0)) === record.readUInt32LE(4);
+    const cache = new RowCache({ capacityBytes: 64 * mebibyte, meter: silentMeter, isCurrent });
+    const record = Buffer.alloc(1_000);
+    const listNewVersions = (first: number, count: number, main: number): void => {
+      const keys = Array.from({ length: count }, (_, i) => first + i);
+      for (const key of keys) versions.set(key, main);
+      for (const key of keys) {
+        record.writeUInt32LE(key, 0);
+        record.writeUInt32LE(main, 4);
+        cache.add(key, main, key, record);
+      }
+    };
+    listNewVersions(0, staticCount, 1);
+    for (let main = 2; main < 100; main++) listNewVersions(staticCount, changingCount, main);
+    expect(cache.sizeBytes).toBeLessThanOrEqual(5 * mebibyte);
+    expect([0, staticCount - 1].map((key) => cache.get(key, 1, key)?.readUInt32LE(0))).toEqual([0, staticCount - 1]);
+  });
+
+  test("admits every one of a worker's lists until it is full, and then every eighth", () => {
+    const cache = cacheOf(1_024);
+    const admitted = (): number => Array.from({ length: 16 }).filter(() => cache.admitsList(1)).length;
+    expect(admitted()).toBe(16);
+    for (let id = 0; id < 20; id++) cache.add(id, id + 1, 0, Buffer.alloc(100));
+    expect(admitted()).toBe(2);
+  });
+
   test('skips a record above 8 KiB', () => {
     const cache = cacheOf(8 * mebibyte);
     for (const id of [0, 1]) cache.add(id, id + 1, 0, Buffer.alloc(8_192 + id));

@@ -16,10 +16,13 @@ export interface RowCacheOptions {
 }
 
 interface Chunk {
+  readonly index: number;
   readonly bytes: Buffer;
   readonly view: DataView;
-  /** Increases whenever the chunk is reused, which invalidates the slots that point into it. Never 0. */
+  /** Increases whenever the chunk is opened, which invalidates the slots that point into it. An empty slot has 0. */
   generation: number;
+  /** The end of its entries. */
+  end: number;
 }
 
 export const rowCacheBytesMin = 1_024;
@@ -37,6 +40,11 @@ const capacityBytesPerSlot = 128;
 /** A ring that is still growing gets more slots per byte, because a collision would only make it grow further. */
 const ringBytesPerSlot = 32;
 const samplesPerChunk = 16;
+/** A chunk can be reused early unless more of its samples than this are current. */
+const currentSamplesMax = 4;
+const recentChunks = 8;
+/** A full ring admits one in this many lists of a worker. */
+const listsPerAdmission = 8;
 
 export class RowCache {
   readonly #isCurrent: RowCacheOptions['isCurrent'];
@@ -49,10 +57,9 @@ export class RowCache {
   readonly #chunks: Chunk[] = [];
   /** Two words per slot. The number of slots is a power of two. */
   #slots = new Uint32Array(2);
-  /** The index of the chunk that is being filled, or -1 before the first entry. */
-  #open = -1;
-  /** The end of that chunk's entries. */
-  #end = 0;
+  /** The chunks in the order in which they were filled. The last one is open. */
+  readonly #byAge: Chunk[] = [];
+  #offeredLists = 0;
 
   constructor({ capacityBytes: wanted, meter, isCurrent }: RowCacheOptions) {
     const capacityBytes = Math.min(wanted, capacityBytesMax);
@@ -72,7 +79,7 @@ export class RowCache {
 
   /** The memory that has been allocated. Never decreases. */
   get sizeBytes(): number {
-    return this.#open < 0 ? 0 : this.#chunks.length * this.#chunkBytes + this.#slots.byteLength;
+    return this.#chunks.length === 0 ? 0 : this.#chunks.length * this.#chunkBytes + this.#slots.byteLength;
   }
 
   /** Returns a record, which is valid until the next {@link add}, and counts the hit. */
@@ -99,17 +106,27 @@ export class RowCache {
     this.#misses.add();
     const entryBytes = headBytes + record.length;
     if (record.length > recordBytesMax || entryBytes > this.#chunkBytes) return;
-    if (this.#open < 0 || this.#end + entryBytes > this.#chunkBytes) this.#openChunk();
-    const { bytes, view, generation } = this.#chunks[this.#open]!;
-    const at = this.#end;
+    let chunk = this.#byAge.at(-1);
+    if (chunk === undefined || chunk.end + entryBytes > this.#chunkBytes) chunk = this.#openChunk();
+    const { index, bytes, view, generation, end: at } = chunk;
     view.setFloat64(at, main, true);
     view.setUint32(at + 8, sub, true);
     view.setUint32(at + 12, record.length, true);
     bytes.set(record, at + headBytes);
-    this.#end += entryBytes;
+    chunk.end += entryBytes;
     const slot = this.#slotOf(id);
     this.#slots[slot] = generation;
-    this.#slots[slot + 1] = (this.#open << this.#chunkShift) | at;
+    this.#slots[slot + 1] = (index << this.#chunkShift) | at;
+  }
+
+  /**
+   * Returns whether to add the rows that a worker has read, and counts their misses if not. A scan that
+   * exceeds the capacity would otherwise copy each row, only to evict it before its next use.
+   */
+  admitsList(rowCount: number): boolean {
+    if (this.#chunks.length < this.#chunksMax || ++this.#offeredLists % listsPerAdmission === 0) return true;
+    this.#misses.add(rowCount);
+    return false;
   }
 
   /** Returns the index of the slot's first word. */
@@ -117,30 +134,39 @@ export class RowCache {
     return (id << 1) & (this.#slots.length - 1);
   }
 
-  #openChunk(): void {
-    if (this.#open < 0 || !this.#isMostlySuperseded()) this.#open = (this.#open + 1) % this.#chunksMax;
-    this.#end = 0;
-    const chunk = this.#chunks[this.#open];
-    if (chunk === undefined) this.#grow();
-    else chunk.generation++;
+  #openChunk(): Chunk {
+    const chunk =
+      this.#takeSuperseded() ?? (this.#chunks.length < this.#chunksMax ? this.#grow() : this.#byAge.shift()!);
+    chunk.generation++;
+    chunk.end = 0;
+    this.#byAge.push(chunk);
+    return chunk;
   }
 
-  /** Samples the open chunk. Keys that are listed as they change would otherwise fill the ring with their history. */
-  #isMostlySuperseded(): boolean {
-    const chunk = this.#chunks[this.#open]!;
+  /** Keys that are listed as they change would otherwise fill the ring with their history. */
+  #takeSuperseded(): Chunk | undefined {
+    for (let i = Math.max(this.#byAge.length - recentChunks, 0); i < this.#byAge.length; i++)
+      if (this.#isMostlySuperseded(this.#byAge[i]!)) return this.#byAge.splice(i, 1)[0];
+    return undefined;
+  }
+
+  #isMostlySuperseded(chunk: Chunk): boolean {
     const stepBytes = this.#chunkBytes / samplesPerChunk;
-    let balance = 0;
-    for (let at = 0, sampleAt = 0; at < this.#end; at += headBytes + chunk.view.getUint32(at + 12, true)) {
+    let [sampleCount, currentCount] = [0, 0];
+    for (let at = 0, sampleAt = 0; at < chunk.end; at += headBytes + chunk.view.getUint32(at + 12, true)) {
       if (at < sampleAt) continue;
-      balance += this.#isCurrent(recordAt(chunk, at)) ? -3 : 1;
+      if (this.#isCurrent(recordAt(chunk, at)) && ++currentCount > currentSamplesMax) return false;
+      sampleCount++;
       sampleAt = at + stepBytes;
     }
-    return balance >= 0;
+    return currentCount * samplesPerChunk <= sampleCount * currentSamplesMax;
   }
 
-  #grow(): void {
+  #grow(): Chunk {
     const bytes = Buffer.allocUnsafeSlow(this.#chunkBytes);
-    this.#chunks.push({ bytes, view: new DataView(bytes.buffer, bytes.byteOffset, bytes.length), generation: 1 });
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    const chunk = { index: this.#chunks.length, bytes, view, generation: 0, end: 0 };
+    this.#chunks.push(chunk);
     const slotCount = Math.min((this.#chunks.length * this.#chunkBytes) / ringBytesPerSlot, this.#slotsMax);
     while (this.#slots.length / 2 < slotCount) {
       // Each id moves to one of the two copies of its slot.
@@ -149,6 +175,7 @@ export class RowCache {
       doubled.set(this.#slots, this.#slots.length);
       this.#slots = doubled;
     }
+    return chunk;
   }
 }
 
