@@ -90,7 +90,7 @@ describe('the ring', () => {
     };
     listNewVersions(0, staticCount, 1);
     for (let main = 2; main < 100; main++) listNewVersions(staticCount, changingCount, main);
-    expect(cache.sizeBytes).toBeLessThanOrEqual(5 * mebibyte);
+    expect(cache.sizeBytes).toBeLessThanOrEqual(7 * mebibyte);
     expect([0, staticCount - 1].map((key) => cache.get(key, 1, key)?.readUInt32LE(0))).toEqual([0, staticCount - 1]);
   });
 

@@ -145,9 +145,11 @@ export class RowCache {
 
   /** Keys that are listed as they change would otherwise fill the ring with their history. */
   #takeSuperseded(): Chunk | undefined {
-    for (let i = Math.max(this.#byAge.length - recentChunks, 0); i < this.#byAge.length; i++)
-      if (this.#isMostlySuperseded(this.#byAge[i]!)) return this.#byAge.splice(i, 1)[0];
-    return undefined;
+    const count = this.#byAge.length;
+    if (count === 0) return undefined;
+    // The newest chunk looks current if the changing rows take more than 25% of it.
+    const found = [count - 1, Math.max(count - recentChunks, 0)].find((i) => this.#isMostlySuperseded(this.#byAge[i]!));
+    return found === undefined ? undefined : this.#byAge.splice(found, 1)[0];
   }
 
   #isMostlySuperseded(chunk: Chunk): boolean {
