@@ -159,6 +159,21 @@ describe('a store with a row cache', () => {
     expect(fixture.store.rowCacheSizeBytes).toBe(320 * 1024);
   });
 
+  test('releases the cache when it closes, and a read that was in progress still gets its rows', async () => {
+    const fixture = await Fixture.open({ rowCacheBytes: 64 * mebibyte });
+    const { store } = fixture;
+    for (const key of ['a', 'b']) fixture.put(key, `value ${key}`);
+    list(fixture);
+    const view = store.pin();
+    const rows = view.locate({ key: 'a', end: 'z', at: view.revision, limit: 0, descending: false }, limits);
+    expect([store.rowCacheSizeBytes, view.areCached(rows)]).toEqual([320 * 1024, true]);
+    store.close();
+    expect([store.rowCacheSizeBytes, view.areCached(rows)]).toEqual([0, false]);
+    const records: Buffer[] = [];
+    view.borrowRecordsAt(rows, (record) => records.push(Buffer.from(record)));
+    expect(decode(records).map(({ value }) => String(value))).toEqual(['value a', 'value b']);
+  });
+
   test('still finds a cached row that has become corrupt, in a get, a hash and a scrub', async () => {
     const fixture = await Fixture.open({ rowCacheBytes: 1_024 });
     const key = rowKey(fixture.put('a', 'value'), 0, false);

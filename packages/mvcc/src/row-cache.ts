@@ -77,7 +77,7 @@ export class RowCache {
     meter.observedGauge(size, () => this.sizeBytes);
   }
 
-  /** The memory that has been allocated. Never decreases. */
+  /** The memory that has been allocated. Decreases only in {@link clear}. */
   get sizeBytes(): number {
     return this.#chunks.length === 0 ? 0 : this.#chunks.length * this.#chunkBytes + this.#slots.byteLength;
   }
@@ -127,6 +127,13 @@ export class RowCache {
     if (this.#chunks.length < this.#chunksMax || ++this.#offeredLists % listsPerAdmission === 0) return true;
     this.#misses.add(rowCount);
     return false;
+  }
+
+  /** Drops all entries and releases their memory. */
+  clear(): void {
+    this.#chunks.length = 0;
+    this.#byAge.length = 0;
+    this.#slots = new Uint32Array(2);
   }
 
   /** Returns the index of the slot's first word. */

@@ -336,6 +336,8 @@ export class Store {
   close(): void {
     this.#closed = true;
     this.#compactor.stop();
+    // A closed store can stay reachable, from a closed handle or from the member that replaced it with a snapshot.
+    this.#parts.rows.cache?.clear();
   }
 
   /** Shared completion callback, which avoids allocating a closure per transaction. */
