@@ -16,9 +16,9 @@ export interface Origin {
 /** The property is not enumerable, so that it does not affect equality. */
 const originKey = Symbol.for('quorate.origin');
 
-/** Returns undefined for a mock, and for a handle of 0.16.0 or older. */
+/** Returns undefined for a handle of 0.16.0 or older, and for a mock or facade, whose `scope` is missing or a function. */
 export function scopeOfSpace(space: Space): Scope | undefined {
-  return space.kv.scope?.get();
+  return space.kv.scope?.get?.();
 }
 
 /** Marks a new condition as belonging to `space`, and returns it. */

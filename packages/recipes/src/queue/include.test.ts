@@ -69,6 +69,18 @@ describe('adding', () => {
     expect((await queue.counts()).ready).toBe(1);
   });
 
+  test('prepare works on a facade whose kv has a function for every name', async () => {
+    const { db, queue } = new QueueCluster<string>();
+    const forward =
+      (name: string | symbol) =>
+      (...args: unknown[]): unknown =>
+        Reflect.apply(Reflect.get(db.kv, name), db.kv, args);
+    const kv = new Proxy(db.kv, { get: (_, name) => forward(name) });
+    const facade = new Proxy(db, { get: (_, name) => (name === 'kv' ? kv : Reflect.get(db, name)) });
+    await kv.txn({ success: new Queue(facade, 'tasks').prepare('job').ops });
+    expect((await queue.counts()).ready).toBe(1);
+  });
+
   test.each([
     ['', 'a/'],
     ['a/', ''],
