@@ -103,6 +103,18 @@ test('fails the stream once, after sending the responses that precede the error'
   expect(full.has(4n)).toBe(false);
 });
 
+test('fails the stream when a forwarded renewal times out, although an earlier one is still waiting', async () => {
+  const { asked, full, seen, take } = open();
+  for (const id of [1n, 2n]) take(id);
+  for (const request of asked) request.undecided();
+  full.get(2n)!.reject(new KvError('timeout'));
+  await Promise.resolve();
+  expect(seen).toEqual(['timeout']);
+  full.get(1n)!.resolve(60);
+  await Promise.resolve();
+  expect(seen).toEqual(['timeout']);
+});
+
 test('stops reading while 1,000 keep-alives are in flight or the client is not reading', () => {
   const { asked, network, take, drain } = open();
   for (let i = 1; i <= 999; i++) take(BigInt(i));

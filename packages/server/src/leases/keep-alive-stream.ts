@@ -113,7 +113,9 @@ export class KeepAliveStream {
     if (this.#isDone) return;
     this.#options.renewSlowPath(slot.id).then(
       (ttl) => slot.renewed(ttl),
-      (error: unknown) => slot.failed(error),
+      // A short lease must not wait for an earlier renewal to time out too, because its client moves only after an error.
+      (error: unknown) =>
+        error instanceof KvError && error.code === 'timeout' ? this.fail(error) : slot.failed(error),
     );
   }
 
