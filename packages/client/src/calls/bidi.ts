@@ -76,6 +76,8 @@ async function* responsesOf<Request, Response>(
     // A member ends an established stream only after several election timeouts without a leader.
     if (lacksQuorum(failure)) pool.doubt(connection, isEstablished && kvCodeOf(failure) === 'noLeader');
     if (isConnectionLost(failure)) pool.failed(connection, failure);
+    // Behind a load balancer, only a new connection can reach another member.
+    if (kvCodeOf(failure) === 'timeout') pool.redial(connection);
     throw withStack(publicError(failure));
   } finally {
     flight.end();

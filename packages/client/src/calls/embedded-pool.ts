@@ -39,6 +39,8 @@ export class EmbeddedPool extends EndpointPool {
 
   stalled(): void {}
 
+  redial(): void {}
+
   override ready(only: Dialer | undefined, isFirstAttempt = false): Connection | undefined {
     const { channel, dialer } = this.#connection;
     // Calls that wait for a quorum must not delay those that need none, such as a status.

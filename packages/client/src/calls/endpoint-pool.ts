@@ -72,6 +72,9 @@ export abstract class EndpointPool {
   /** Records that a connection has failed to respond in time. */
   abstract stalled(connection: Connection): void;
 
+  /** Replaces a connection whose member has reported a timeout, which says nothing about the other connections. */
+  abstract redial(connection: Connection): void;
+
   /** Starts to connect the endpoint's connection, which it creates if necessary. */
   protected abstract connect(dialer: Dialer): Promise<void>;
 

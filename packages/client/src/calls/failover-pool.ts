@@ -111,6 +111,10 @@ export class FailoverPool extends EndpointPool {
     }
   }
 
+  redial(connection: Connection): void {
+    this.#replace(connection);
+  }
+
   override close(error: () => unknown): void {
     this.#timer?.cancel();
     super.close(error);

@@ -10,7 +10,7 @@ import { debugAssert, sleep } from '@quorate/base';
 import { KvError, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse, leaseService } from '@quorate/proto';
 import { isConnectionLost } from '../calls/bidi.ts';
 import type { BidiCall, Caller } from '../calls/caller.ts';
-import { deadlineError, endedByMember, kvCodeOf } from '../common/errors.ts';
+import { deadlineError, endedByMember } from '../common/errors.ts';
 import { Holder, type KeepAlive, type KeepAliveOptions, LeaseRenewal } from './keep-alive.ts';
 
 type Call = BidiCall<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
@@ -92,10 +92,7 @@ export class LeaseRenewals {
       call.cancel(failure);
       return failure;
     } catch (error) {
-      if (signal.aborted) return undefined;
-      // Behind a load balancer, only a new connection can reach another member.
-      if (kvCodeOf(error) === 'timeout') this.#stalled();
-      return error;
+      return signal.aborted ? undefined : error;
     }
   }
 

@@ -167,6 +167,25 @@ describe('keepAlive', () => {
     expect([network.dialed, members.renewals.length]).toEqual([['a:1', 'a:1'], 2]);
   });
 
+  test('moves to the only member that renews, without probing it, after the others time out', async () => {
+    const { clock, network, members, client } = setup();
+    // Only such channels can be probed.
+    network.hasSessions = true;
+    members.ttls.set(7n, 60);
+    for (let i = 0; i < 3; i++) await clock.outcome(client.kv.get('key'));
+    expect(network.dialed.toSorted()).toEqual(['a:1', 'b:1', 'c:1']);
+    client.lease.keepAlive(7n);
+    await clock.run(500);
+    const endpoints = (): string[] => members.renewals.map(({ endpoint }) => endpoint);
+    for (let i = 0; i < 2; i++) {
+      const seenCount = network.seen.length;
+      members.cut(endpoints().at(-1), 'etcdserver: request timed out');
+      await clock.run(10);
+      expect(network.seen.slice(seenCount)).toEqual([]);
+    }
+    expect(endpoints().toSorted()).toEqual(['a:1', 'b:1', 'c:1']);
+  });
+
   test('fails over from an unresponsive member before the lease expires', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
