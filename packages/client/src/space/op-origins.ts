@@ -16,9 +16,14 @@ export interface Origin {
 /** The property is not enumerable, so that it does not affect equality. */
 const originKey = Symbol.for('quorate.origin');
 
-/** Returns undefined for a handle of 0.16.0 or older, and for a mock or facade, whose `scope` is missing or a function. */
+/** Returns undefined for a handle of 0.16.0 or older, and for a mock or wrapper of `kv` that does not pass its scope on. */
 export function scopeOfSpace(space: Space): Scope | undefined {
-  return space.kv.scope?.get?.();
+  try {
+    const scope = space.kv.scope?.get();
+    return typeof scope?.prefix === 'string' ? scope : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 /** Marks a new condition as belonging to `space`, and returns it. */

@@ -69,15 +69,22 @@ describe('adding', () => {
     expect((await queue.counts()).ready).toBe(1);
   });
 
-  test('prepare works on a facade whose kv has a function for every name', async () => {
+  test.each<[string, () => unknown]>([
+    ['is a function', () => () => {}],
+    ['returns a promise', () => ({ get: async () => {} })],
+    [
+      'throws',
+      () => {
+        throw new Error('unexpected property');
+      },
+    ],
+  ])('prepare and include work on a wrapper of kv whose unknown property %s', async (_name, scope) => {
     const { db, queue } = new QueueCluster<string>();
-    const forward =
-      (name: string | symbol) =>
-      (...args: unknown[]): unknown =>
-        Reflect.apply(Reflect.get(db.kv, name), db.kv, args);
-    const kv = new Proxy(db.kv, { get: (_, name) => forward(name) });
-    const facade = new Proxy(db, { get: (_, name) => (name === 'kv' ? kv : Reflect.get(db, name)) });
-    await kv.txn({ success: new Queue(facade, 'tasks').prepare('job').ops });
+    const kv = new Proxy(db.kv, {
+      get: (target, name) => (name === 'scope' ? scope() : Reflect.get(target, name).bind(target)),
+    });
+    const wrapped = new Proxy(db, { get: (target, name) => (name === 'kv' ? kv : Reflect.get(target, name)) });
+    await atomically(db, ({ include }) => include(new Queue(wrapped, 'tasks').prepare('job')));
     expect((await queue.counts()).ready).toBe(1);
   });
 
