@@ -50,3 +50,15 @@ test('does not mistake a long ttl for one in the wrong unit', async () => {
   await setUp().store().set('a', 'value', 5_000_000);
   expect(warnings).toEqual([]);
 });
+
+test("writes a value with a TTL through a wrapper of the handle's text", async () => {
+  const db = new MiniCluster().client();
+  const text = {
+    put: (key: string, value: string, options: object) => db.text.put(key, btoa(value), options),
+    get: async (key: string) => atob((await db.text.get(key))!),
+  };
+  const store = new KeyvStore(new Proxy(db, { get: (_, name) => (name === 'text' ? text : Reflect.get(db, name)) }));
+  await store.set('a', 'secret', 60_000);
+  const [stored] = (await db.kv.get('keyv/a')).kvs;
+  expect([await store.get('a'), String(stored!.value), stored!.lease !== 0n]).toEqual(['secret', btoa('secret'), true]);
+});

@@ -6,7 +6,7 @@
 
 import { EventEmitter } from 'node:events';
 import { inspect } from 'node:util';
-import { compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
+import { compare, type KeyValue, op, type ValueSpace, Values } from '@quorate/client';
 import { valuesOnly, warn, warnOnce } from '@quorate/client/internal';
 import { checkSpace } from './shared/check-space.ts';
 import { deletePrefix } from './shared/delete-prefix.ts';
@@ -29,7 +29,8 @@ const prefix = 'keyv/';
  *
  * One store applies its own writes of a key in call order, even with a TTL, if its handle keeps the
  * write order, which a `Client` with several endpoints does not. A write with a TTL is skipped if a
- * later one overtakes it and succeeds, so a watcher may not see its value.
+ * later one overtakes it and succeeds, so a watcher may not see its value. Such writes are not ordered
+ * if the handle's `text` is wrapped, or comes from another copy of quorate.
  *
  * Differences from the in-memory store:
  *
@@ -108,9 +109,12 @@ export class KeyvStore extends EventEmitter {
     }
     const scope = this.#scopeOf(key);
     const stored = (scope?.values ?? prefix) + key;
-    if (seconds > 0 && seconds <= ttlMax)
-      await this.#writes.sendWithTtl(stored, seconds, (lease) => this.#db.kv.put(stored, value, { lease }));
-    else await this.#writes.send(stored, () => this.#db.text.put(stored, value));
+    const expiry = seconds > 0 && seconds <= ttlMax ? { ttl: seconds } : {};
+    const { kv, text } = this.#db;
+    // Reads go through `text`, so a write must not bypass a wrapper of it, which may encrypt the value.
+    if (expiry.ttl !== undefined && text.put === Values.prototype.put)
+      await this.#writes.sendWithTtl(stored, seconds, (lease) => kv.put(stored, value, { lease }));
+    else await this.#writes.send(stored, () => text.put(stored, value, expiry));
     // A legacy value would reappear when the new one expires.
     if (scope !== undefined) await this.#db.text.delete(prefix + key);
     return true;
