@@ -3,7 +3,7 @@
  * endpoint health to the pool. Closing the client ends every stream, which is how watches and
  * keep-alives learn of it.
  */
-import { type MethodInfo, Status, type WatchResponse, watchService } from '@quorate/proto';
+import { leaseService, type MethodInfo, Status, type WatchResponse, watchService } from '@quorate/proto';
 import { withStack } from '../common/caller-stack.ts';
 import { isTimeout, kvCodeOf, publicError, RpcError } from '../common/errors.ts';
 import type { BidiStream } from '../transport/channel.ts';
@@ -15,6 +15,8 @@ import type { Flight } from './flights.ts';
 import type { Credentials, Identity } from './login.ts';
 
 type Bidi<Request, Response> = MethodInfo<Request, Response, true, true>;
+
+const { leaseKeepAlive } = leaseService.methods;
 
 /** A stream that was just opened. */
 export interface OpenedStream {
@@ -75,9 +77,10 @@ async function* responsesOf<Request, Response>(
     if (identity.isStale(credentials, failure)) throw tokenExpired(connection.dialer.endpoint.text);
     // A member ends an established stream only after several election timeouts without a leader.
     if (lacksQuorum(failure)) pool.doubt(connection, isEstablished && kvCodeOf(failure) === 'noLeader');
-    if (isConnectionLost(failure)) pool.failed(connection, failure);
+    // A member that cannot renew leases still serves other calls, so its endpoint gets no backoff.
     // Behind a load balancer, only a new connection can reach another member.
-    if (kvCodeOf(failure) === 'timeout') pool.redial(connection);
+    if (method.path === leaseKeepAlive.path && kvCodeOf(failure) === 'timeout') pool.redial(connection);
+    else if (isConnectionLost(failure)) pool.failed(connection, failure);
     throw withStack(publicError(failure));
   } finally {
     flight.end();

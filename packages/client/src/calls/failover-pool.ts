@@ -112,7 +112,8 @@ export class FailoverPool extends EndpointPool {
   }
 
   redial(connection: Connection): void {
-    this.#replace(connection);
+    // The endpoint may be a single member, which still serves other calls.
+    if (connection.streak < streakMax || !this.#isNew(connection)) this.#replace(connection);
   }
 
   override close(error: () => unknown): void {

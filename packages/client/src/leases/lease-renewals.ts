@@ -10,7 +10,7 @@ import { debugAssert, sleep } from '@quorate/base';
 import { KvError, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse, leaseService } from '@quorate/proto';
 import { isConnectionLost } from '../calls/bidi.ts';
 import type { BidiCall, Caller } from '../calls/caller.ts';
-import { deadlineError, endedByMember } from '../common/errors.ts';
+import { deadlineError, endedByMember, kvCodeOf } from '../common/errors.ts';
 import { Holder, type KeepAlive, type KeepAliveOptions, LeaseRenewal } from './keep-alive.ts';
 
 type Call = BidiCall<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
@@ -19,6 +19,8 @@ const { leaseKeepAlive } = leaseService.methods;
 
 /** Maximum delay after a rejection. It is long because logins are expensive for the members. */
 const retryMaxMs = 5_000;
+/** Delay after a member has timed out a renewal, for which the pool has no backoff. */
+const timeoutRetryMs = 200;
 
 /** The lease renewals of one client. */
 export class LeaseRenewals {
@@ -64,6 +66,7 @@ export class LeaseRenewals {
       this.#call = undefined;
       for (const lease of this.#leases.values()) lease.disconnected();
       if (failure !== undefined && !isResumable(failure)) await this.#rejected(failure);
+      else if (kvCodeOf(failure) === 'timeout') await sleep(this.#caller.clock, timeoutRetryMs, this.#attempt.signal);
     }
     this.#isRunning = false;
   }

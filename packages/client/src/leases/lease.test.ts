@@ -167,7 +167,23 @@ describe('keepAlive', () => {
     expect([network.dialed, members.renewals.length]).toEqual([['a:1', 'a:1'], 2]);
   });
 
-  test('moves to the only member that renews, without probing it, after the others time out', async () => {
+  test('delays no read, and dials five times in 5 s, if its only member times out every renewal', async () => {
+    const { clock, network, members, client } = setup(['a:1']);
+    network.hasSessions = true;
+    members.ttls.set(7n, 60);
+    members.mute.add('a:1');
+    client.lease.keepAlive(7n);
+    for (let i = 0; i < 16; i++) {
+      await clock.run(250);
+      members.cut('a:1', 'etcdserver: request timed out');
+    }
+    expect([network.dialed.length, members.renewals.length]).toEqual([1 + 5, 16]);
+    await clock.run(1);
+    const read = client.kv.get('key', { serializable: true }, { timeoutMs: 10 });
+    expect(await clock.outcome(read)).toMatchObject({ value: { count: 0 } });
+  });
+
+  test('moves to the only member that renews, without waiting for a probe, after the others time out', async () => {
     const { clock, network, members, client } = setup();
     // Only such channels can be probed.
     network.hasSessions = true;
@@ -182,6 +198,7 @@ describe('keepAlive', () => {
       members.cut(endpoints().at(-1), 'etcdserver: request timed out');
       await clock.run(10);
       expect(network.seen.slice(seenCount)).toEqual([]);
+      await clock.run(200);
     }
     expect(endpoints().toSorted()).toEqual(['a:1', 'b:1', 'c:1']);
   });
