@@ -20,6 +20,7 @@ const originKey = Symbol.for('quorate.origin');
 export function scopeOfSpace(space: Space): Scope | undefined {
   try {
     const scope = space.kv.scope?.get();
+    if (scope instanceof Promise) scope.catch(() => {});
     return typeof scope?.prefix === 'string' ? scope : undefined;
   } catch {
     return undefined;

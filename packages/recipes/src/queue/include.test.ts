@@ -71,7 +71,7 @@ describe('adding', () => {
 
   test.each<[string, () => unknown]>([
     ['is a function', () => () => {}],
-    ['returns a promise', () => ({ get: async () => {} })],
+    ['rejects', () => ({ get: () => Promise.reject(new Error('injected fault')) })],
     [
       'throws',
       () => {
