@@ -29,8 +29,8 @@ const prefix = 'keyv/';
  *
  * One store applies its own writes of a key in call order, even with a TTL, if its handle keeps the
  * write order, which a `Client` with several endpoints does not. A write with a TTL is skipped if a
- * later one overtakes it and succeeds, so a watcher may not see its value. Such writes are not ordered
- * if the handle's `text` is wrapped, or comes from another copy of quorate.
+ * later one overtakes it and succeeds, so a watcher may not see its value. Writes with a TTL are not
+ * ordered if the handle's `text` is wrapped, or comes from another copy of quorate.
  *
  * Differences from the in-memory store:
  *
