@@ -20,8 +20,10 @@ const originKey = Symbol.for('quorate.origin');
 export function scopeOfSpace(space: Space): Scope | undefined {
   try {
     const scope = space.kv.scope?.get();
-    if (scope instanceof Promise) scope.catch(() => {});
-    return typeof scope?.prefix === 'string' ? scope : undefined;
+    if (typeof scope?.prefix === 'string') return scope;
+    // A rejected promise, of any realm, must not end the process.
+    Promise.resolve(scope).catch(() => {});
+    return undefined;
   } catch {
     return undefined;
   }

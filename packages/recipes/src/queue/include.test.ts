@@ -1,4 +1,5 @@
 /** Tests jobs and runs that are added or completed by `include` in `atomically`. */
+import { runInNewContext } from 'node:vm';
 import {
   atomically,
   type CallOptions,
@@ -72,6 +73,7 @@ describe('adding', () => {
   test.each<[string, () => unknown]>([
     ['is a function', () => () => {}],
     ['rejects', () => ({ get: () => Promise.reject(new Error('injected fault')) })],
+    ['rejects in another realm', () => ({ get: () => runInNewContext("Promise.reject(new Error('injected fault'))") })],
     [
       'throws',
       () => {
