@@ -1,3 +1,4 @@
+import { kvErrors, Status } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Client } from '../client.ts';
@@ -140,7 +141,7 @@ test.each(['vanished', 'leaderless', 'oneWay'] as const)(
   'a busy client with short timeouts leaves the first address of a name, whose member is %s',
   async (fault) => {
     const cluster = new FaultyCluster(['name:1']);
-    cluster.balancers.set('name:1', (isTrial) => (isTrial ? 'b:1' : 'a:1'));
+    cluster.balancers.set('name:1', (seeksMember) => (seeksMember ? 'b:1' : 'a:1'));
     cluster.roundTripMs = 40;
     const { clock, client, faults } = await cluster.connect();
     await clock.run(5_000);
@@ -151,9 +152,20 @@ test.each(['vanished', 'leaderless', 'oneWay'] as const)(
   },
 );
 
+test('a lease holder leaves the first address of a name, whose member times out a renewal', async () => {
+  const cluster = new FaultyCluster(['name:1']);
+  cluster.balancers.set('name:1', (seeksMember) => (seeksMember ? 'b:1' : 'a:1'));
+  const { clock, client, connections } = await cluster.connect();
+  client.lease.keepAlive(7n);
+  await clock.run(100);
+  connections[0]!.endCalls({ code: Status.UNAVAILABLE, message: kvErrors.timeout.message });
+  await clock.run(300);
+  expect(cluster.endpointsOf('LeaseKeepAlive')).toEqual(['a:1', 'b:1']);
+});
+
 test('a trial takes over from an untested connection that replaced the checked one', async () => {
   const cluster = Object.assign(new FaultyCluster(['name:1']), { roundTripMs: 40 });
-  cluster.balancers.set('name:1', (isTrial) => (isTrial ? 'b:1' : 'a:1'));
+  cluster.balancers.set('name:1', (seeksMember) => (seeksMember ? 'b:1' : 'a:1'));
   const { clock, client, faults } = await cluster.connect();
   faults.set('a:1', 'oneWay');
   // The status calls after each timeout get only 30 ms, so the connection is silent during its read probe.

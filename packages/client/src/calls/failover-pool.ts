@@ -113,7 +113,7 @@ export class FailoverPool extends EndpointPool {
 
   redial(connection: Connection): void {
     // The endpoint may be a single member, which still serves other calls.
-    if (connection.streak < streakMax || !this.#isNew(connection)) this.#replace(connection);
+    if (connection.streak < streakMax || !this.#isNew(connection)) this.#replace(connection, true);
   }
 
   override close(error: () => unknown): void {
@@ -140,9 +140,9 @@ export class FailoverPool extends EndpointPool {
     return connection.connect(this.#options.dialTimeoutMs, undefined);
   }
 
-  #open(dialer: Dialer, isTrial = false): Connection {
+  #open(dialer: Dialer, isTrial = false, seeksMember = isTrial): Connection {
     const { open, dialTimeoutMs } = this.#options;
-    const channel = open(dialer.endpoint, isTrial);
+    const channel = open(dialer.endpoint, seeksMember);
     const probes = this.dialers.includes(dialer) ? new Probes(channel, dialTimeoutMs) : undefined;
     const connection = new Connection(dialer, channel, probes);
     if (dialer.connection !== undefined && connection.probes !== undefined) {
@@ -167,7 +167,7 @@ export class FailoverPool extends EndpointPool {
   }
 
   /** Returns false if the connection is already replaced or being dialed. */
-  #replace(connection: Connection): boolean {
+  #replace(connection: Connection, seeksMember = false): boolean {
     const { dialer } = connection;
     // Calls can outlive a closed client, and a connection opened for them would leak.
     if (dialer.connection !== connection || this.isClosed) return false;
@@ -176,7 +176,7 @@ export class FailoverPool extends EndpointPool {
       return false;
     }
     this.#retire(connection);
-    dialer.connection = this.#open(dialer);
+    dialer.connection = this.#open(dialer, false, seeksMember);
     this.dial(dialer);
     return true;
   }

@@ -29,7 +29,7 @@ type CallOptions = Parameters<ChannelConnection['open']>[2];
 interface Dial {
   readonly client: Client;
   readonly endpoint: string;
-  readonly isTrial: boolean;
+  readonly seeksMember: boolean;
 }
 
 const notServing = HealthCheckResponse.encode({ status: 2 });
@@ -42,7 +42,7 @@ export class FaultyCluster {
   readonly client: Client;
   readonly faults: Map<string, MemberFault> = new Map();
   /** Endpoints that are balancers or names, each with a function that picks the member of a new connection. */
-  readonly balancers: Map<string, (isTrial: boolean) => string> = new Map();
+  readonly balancers: Map<string, (seeksMember: boolean) => string> = new Map();
   readonly connections: FaultyConnection[] = [];
   /** The requests that reached a member, in order. */
   readonly requests: { readonly endpoint: string; readonly method: string; readonly bytes: Buffer }[] = [];
@@ -77,9 +77,9 @@ export class FaultyCluster {
       endpoints: this.#endpoints,
       clock,
       random: new SeededRandom(++this.#clients),
-      transport: (endpoint, isTrial = false) => {
+      transport: (endpoint, seeksMember = false) => {
         const connect = (events: ConnectionEvents) =>
-          new FaultyConnection(this, { client, endpoint: endpoint.text, isTrial }, events);
+          new FaultyConnection(this, { client, endpoint: endpoint.text, seeksMember }, events);
         return new Http2Channel(endpoint, {
           clock,
           keepalive,
@@ -135,10 +135,10 @@ export class FaultyConnection implements ChannelConnection {
   #backlog: (() => void)[] | undefined;
 
   constructor(cluster: FaultyCluster, dial: Dial, events: ConnectionEvents) {
-    const { endpoint, isTrial } = dial;
+    const { endpoint, seeksMember } = dial;
     this.dial = dial;
     this.#cluster = cluster;
-    this.#pickMember = () => cluster.balancers.get(endpoint)?.(isTrial) ?? endpoint;
+    this.#pickMember = () => cluster.balancers.get(endpoint)?.(seeksMember) ?? endpoint;
     this.#endpoint = this.#pickMember();
     this.events = events;
     cluster.connections.push(this);

@@ -88,5 +88,5 @@ export interface AttemptListener {
   failed(failure: unknown): Promise<unknown>;
 }
 
-/** Creates a channel without connecting it. A trial looks for a better member, so it should start at another address of the name. */
-export type OpenChannel = (endpoint: Endpoint, isTrial?: boolean) => Channel;
+/** Creates a channel without connecting it. One that seeks a better member should start at another address of the name. */
+export type OpenChannel = (endpoint: Endpoint, seeksMember?: boolean) => Channel;

@@ -24,16 +24,20 @@ import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from '
 /** Returns a transport based on @grpc/grpc-js, for the client's `transport` option. */
 export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
   const settings = settingsOf(options);
-  return (endpoint, isTrial) => new LazyChannel(() => grpcChannel(endpoint, settings, isTrial));
+  return (endpoint, seeksMember) => new LazyChannel(() => grpcChannel(endpoint, settings, seeksMember));
 }
 
 /**
  * Loads grpc-js and creates a channel. Rejects with TypeError for an invalid proxy, and with Error
  * for invalid certificates.
  */
-export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings, isTrial = false): Promise<Channel> {
+export async function grpcChannel(
+  endpoint: Endpoint,
+  settings: TransportSettings,
+  seeksMember = false,
+): Promise<Channel> {
   const grpc = await import('@grpc/grpc-js');
-  return new GrpcChannel(grpc, endpoint, settings, credentialsFor(grpc, endpoint, settings), isTrial);
+  return new GrpcChannel(grpc, endpoint, settings, credentialsFor(grpc, endpoint, settings), seeksMember);
 }
 
 class GrpcChannel implements Channel {
@@ -53,7 +57,7 @@ class GrpcChannel implements Channel {
     endpoint: Endpoint,
     settings: TransportSettings,
     currentCredentials: () => GrpcJs.ChannelCredentials,
-    isTrial: boolean,
+    seeksMember: boolean,
   ) {
     this.#grpc = grpc;
     this.#endpoint = endpoint;
@@ -62,7 +66,7 @@ class GrpcChannel implements Channel {
     this.#isSecure = isSecure(endpoint, settings);
     const options = {
       ...channelOptions(endpoint, settings),
-      ...(isTrial ? shuffledAddresses : {}),
+      ...(seeksMember ? shuffledAddresses : {}),
       ...(proxy === undefined ? {} : throughProxy(proxy, endpoint)),
     };
     this.#open = (credentials) =>

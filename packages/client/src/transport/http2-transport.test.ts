@@ -54,29 +54,32 @@ test.runIf(process.platform === 'linux').each([
   expect(await client.kv.get('k', {}, { timeoutMs: 15_000 })).toMatchObject({ count: 7 });
 });
 
-test.runIf(process.platform === 'linux')('only a trial connection starts at the next address of a name', async () => {
-  const reached: string[] = [];
-  const servers = [0, 1].map(() =>
-    createTcpServer((socket) => void reached.push(socket.on('error', () => {}).resume().localAddress!)),
-  );
-  await once(servers[0]!.listen(0, '127.0.0.1'), 'listening');
-  const { port } = servers[0]!.address() as AddressInfo;
-  await once(servers[1]!.listen(port, '127.0.0.2'), 'listening');
-  const spies = [
-    vi.spyOn(Resolver.prototype, 'resolve4').mockResolvedValue(['127.0.0.1', '127.0.0.2']),
-    vi.spyOn(Resolver.prototype, 'resolve6').mockResolvedValue([]),
-  ];
-  onTestFinished(() => {
-    for (const spy of spies) spy.mockRestore();
-    for (const server of servers) server.close();
-  });
-  const endpoint = parseEndpoint(`members.invalid:${port}`);
-  for (const [i, isTrial] of [false, false, true].entries()) {
-    const channel = http2Channel(endpoint, settingsOf({}), undefined, isTrial);
-    const connecting = channel.connect(60_000, undefined).catch(() => undefined);
-    await vi.waitUntil(() => reached.length > i, 10_000);
-    channel.abort();
-    await connecting;
-  }
-  expect(reached).toEqual(['127.0.0.1', '127.0.0.1', '127.0.0.2']);
-});
+test.runIf(process.platform === 'linux')(
+  'only a connection that seeks a member starts at the next address of a name',
+  async () => {
+    const reached: string[] = [];
+    const servers = [0, 1].map(() =>
+      createTcpServer((socket) => void reached.push(socket.on('error', () => {}).resume().localAddress!)),
+    );
+    await once(servers[0]!.listen(0, '127.0.0.1'), 'listening');
+    const { port } = servers[0]!.address() as AddressInfo;
+    await once(servers[1]!.listen(port, '127.0.0.2'), 'listening');
+    const spies = [
+      vi.spyOn(Resolver.prototype, 'resolve4').mockResolvedValue(['127.0.0.1', '127.0.0.2']),
+      vi.spyOn(Resolver.prototype, 'resolve6').mockResolvedValue([]),
+    ];
+    onTestFinished(() => {
+      for (const spy of spies) spy.mockRestore();
+      for (const server of servers) server.close();
+    });
+    const endpoint = parseEndpoint(`members.invalid:${port}`);
+    for (const [i, seeksMember] of [false, false, true].entries()) {
+      const channel = http2Channel(endpoint, settingsOf({}), undefined, seeksMember);
+      const connecting = channel.connect(60_000, undefined).catch(() => undefined);
+      await vi.waitUntil(() => reached.length > i, 10_000);
+      channel.abort();
+      await connecting;
+    }
+    expect(reached).toEqual(['127.0.0.1', '127.0.0.1', '127.0.0.2']);
+  },
+);

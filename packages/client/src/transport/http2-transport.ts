@@ -24,7 +24,7 @@ export function http2Channel(
   endpoint: Endpoint,
   settings: TransportSettings,
   connector?: Connector,
-  isTrial = false,
+  seeksMember = false,
 ): Http2Channel {
   const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
   const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
@@ -46,7 +46,7 @@ export function http2Channel(
     clock: systemClock,
     keepalive: { intervalMs: keepaliveTimeMs, timeoutMs: keepaliveTimeoutMs },
     connect: (events, wasReady) => {
-      const rotates = dials++ === 0 ? isTrial : !wasReady;
+      const rotates = dials++ === 0 ? seeksMember : !wasReady;
       return connectH2(
         { ...options, ...events, arrangeAddresses: (found) => arrangeAddresses(endpoint, found, !rotates) },
         limits,

@@ -23,10 +23,15 @@ export interface OwnerSocket {
 /** Returns the default transport, which also knows how to dial `owner`. Throws TypeError for invalid certificates. */
 export function defaultTransport(options: GrpcOptions, owner?: OwnerSocket): OpenChannel {
   const settings = settingsOf(options);
-  return (endpoint, isTrial) =>
+  return (endpoint, seeksMember) =>
     new LazyChannel(async () => {
-      if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings, isTrial);
-      return http2Channel(endpoint, settings, endpoint.host === owner?.address ? owner.connector : undefined, isTrial);
+      if (needsGrpcJs(endpoint, settings)) return grpcChannel(endpoint, settings, seeksMember);
+      return http2Channel(
+        endpoint,
+        settings,
+        endpoint.host === owner?.address ? owner.connector : undefined,
+        seeksMember,
+      );
     });
 }
 
