@@ -1,6 +1,7 @@
 /**
  * A process that stops during a commit neither hangs nor loses a write. Synchronous lmdb
- * transactions on a worker thread would hang it.
+ * transactions on a worker thread would hang it. A failure that shows `ThrowAsJavaScriptException`
+ * is the abort inside lmdb that docs/known-issues.md lists.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -52,7 +53,7 @@ describe.each([false, true])('a committing member with thread: %s', (thread) => 
     const spawned = { cwd: root, timeout: 60_000, killSignal: 'SIGKILL' } as const;
     const result = spawnSync(process.execPath, ['-e', program(options)], spawned);
 
-    expect({ status: result.status, signal: result.signal }).toEqual({ status, signal: null });
+    expect({ status: result.status, signal: result.signal }, String(result.stderr)).toEqual({ status, signal: null });
     const acknowledged = Number(String(result.stdout));
     expect(acknowledged).toBeGreaterThanOrEqual(300);
     const db = await open({ dataDir });
