@@ -21,8 +21,8 @@ export function scopeOfSpace(space: Space): Scope | undefined {
   try {
     const scope = space.kv.scope?.get();
     if (typeof scope?.prefix === 'string') return scope;
-    // A rejected promise, of any realm, must not end the process.
-    Promise.resolve(scope).catch(() => {});
+    // Handles a rejected promise of any realm. For a mock, this throws instead of calling its `then`.
+    if (scope !== undefined) void Promise.prototype.then.call(scope, undefined, () => {});
     return undefined;
   } catch {
     return undefined;

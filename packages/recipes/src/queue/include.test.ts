@@ -75,6 +75,10 @@ describe('adding', () => {
     ['rejects', () => ({ get: () => Promise.reject(new Error('injected fault')) })],
     ['rejects in another realm', () => ({ get: () => runInNewContext("Promise.reject(new Error('injected fault'))") })],
     [
+      'returns a mock whose `then` rejects',
+      () => ({ get: () => new Proxy({}, { get: () => () => Promise.reject() }) }),
+    ],
+    [
       'throws',
       () => {
         throw new Error('unexpected property');
