@@ -5,7 +5,6 @@
 import { formatId } from '@quorate/base';
 import { Client } from 'quorate/client';
 import { RawClient } from '../clients/raw-client.ts';
-import { isHealthy } from '../launcher.ts';
 import type { EtcdProcess } from '../servers/etcd-process.ts';
 import { type KvdProcess, waitFor } from '../servers/kvd-process.ts';
 import { leaderOf } from './storm.ts';
@@ -16,6 +15,8 @@ export interface AnyMember {
   kill(): Promise<unknown>;
   /** Restarts the member and resolves when it is healthy. */
   up(): Promise<void>;
+  /** Rejects with the member's log if it exits, or is not healthy in time. */
+  healthy(limitMs: number): Promise<void>;
   signal(signal: NodeJS.Signals): void;
 }
 
@@ -27,6 +28,7 @@ export function kvdMember(process: KvdProcess): AnyMember {
       process.start();
       return process.healthy();
     },
+    healthy: (limitMs) => process.healthy(limitMs),
     signal: (signal) => process.signal(signal),
   };
 }
@@ -36,6 +38,7 @@ export function etcdMember(process: EtcdProcess): AnyMember {
     endpoint: process.endpoint,
     kill: () => process.kill(),
     up: () => process.up(),
+    healthy: (limitMs) => process.healthy(limitMs),
     signal: (signal) => process.signal(signal),
   };
 }
@@ -114,7 +117,7 @@ export async function awayAndBack(
   const backMs = performance.now();
   if (fault === 'pause') {
     lone.signal('SIGCONT');
-    await waitFor('a healthy member', 120_000, () => isHealthy(lone.endpoint));
+    await lone.healthy(120_000);
   } else {
     await lone.up();
   }

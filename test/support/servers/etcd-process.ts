@@ -150,7 +150,7 @@ export class EtcdProcess {
   /** Starts or restarts the process and waits until it has a leader. */
   async up(): Promise<void> {
     const { installation, flags = [] } = this.#options;
-    const { name, securePort, peerPort } = this.#location;
+    const { securePort, peerPort } = this.#location;
     const clientUrl = `http://${this.endpoint}`;
     const ownFlags = memberFlags({
       ...this.#location,
@@ -166,11 +166,16 @@ export class EtcdProcess {
       env: { ...inherited, GOMAXPROCS: '1', GOGC: '400' },
     });
     try {
-      await this.#process.waitFor(`etcd ${name} healthy`, 30_000, () => isHealthy(this.endpoint));
+      await this.healthy(30_000);
     } catch (error) {
       this.stop();
       throw error;
     }
+  }
+
+  /** Resolves once /health returns 200. Rejects with the log's tail if the process exits first. */
+  healthy(limitMs: number): Promise<void> {
+    return this.#process!.waitFor(`etcd ${this.#location.name} healthy`, limitMs, () => isHealthy(this.endpoint));
   }
 
   logTail(): string {
