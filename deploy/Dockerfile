@@ -15,10 +15,8 @@ RUN npm install --global --omit=dev --ignore-scripts /tmp/quorate.tgz \
 ENV KVD_DATA_DIR=/var/lib/kvd \
   KVD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
   KVD_ADVERTISE_CLIENT_URLS=http://localhost:2379
-# Keeps other web pages out of the JSON gateway. Flags and KVD_ variables override ETCD_ variables without a conflict.
-ENV ETCD_CORS=self \
-  ETCD_HOST_WHITELIST=auto
 # Compacts the oldest history instead of rejecting writes. Set KVD_AUTO_COMPACTION_RETENTION to compact sooner.
+# Flags and KVD_ variables override ETCD_ variables without a conflict.
 ENV ETCD_AUTO_COMPACTION_ON_NOSPACE=true
 USER node
 VOLUME /var/lib/kvd

@@ -20,9 +20,6 @@ x-member: &member
     # Keeps one hour of history, and less if the store would otherwise be full.
     KVD_AUTO_COMPACTION_RETENTION: 1h
     KVD_AUTO_COMPACTION_ON_NOSPACE: "true"
-    # Keeps other web pages out of the published ports. Add any other name under which HTTP clients reach a member.
-    KVD_CORS: self
-    KVD_HOST_WHITELIST: localhost,127.0.0.1,m1,m2,m3
     # Overrides the image's default, to advertise the host name to clients.
     KVD_ADVERTISE_CLIENT_URLS: ""
 

@@ -18,10 +18,6 @@ peer-secret-file: /run/credentials/kvd.service/kvd.peer-secret
 auto-compaction-retention: 24h
 auto-compaction-on-nospace: true
 
-# Keeps other web pages out of the JSON gateway.
-cors: self
-host-whitelist: auto
-
 client-transport-security: &tls
   cert-file: /etc/kvd/m1.pem
   key-file: /run/credentials/kvd.service/kvd.key

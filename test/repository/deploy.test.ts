@@ -253,10 +253,9 @@ test('every environment variable is a kvd setting', () => {
 });
 
 test.each(['Dockerfile', 'compose.yaml', 'statefulset.yaml', 'kvd.service', 'etcd.conf.yml', '../scripts/start.mjs'])(
-  '%s keeps other web pages out and enables compaction',
+  '%s keeps the default rules for web pages, and enables compaction',
   (name) => {
-    expect(read(name)).toMatch(/cors\W+(?:value: )?self\b/i);
-    expect(read(name)).toMatch(/host.whitelist\W+(?:value: )?(?:auto|localhost)\b/i);
+    expect(read(name)).not.toMatch(/cors|host.whitelist/i);
     expect(read(name)).toMatch(/auto.compaction.on.nospace(?:'|\W+(?:value: ")?true\b)/i);
   },
 );

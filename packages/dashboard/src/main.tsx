@@ -128,7 +128,7 @@ function Sidebar({ live, view }: { readonly live: Live; readonly view: View }): 
 
 /** A badge that summarizes cluster health on every view. */
 function Health({ live: { latest, outage } }: { readonly live: Live }): VNode {
-  if (outage !== undefined) return <Tag kind="error">not responding</Tag>;
+  if (outage !== undefined) return <Tag kind="error">{outage.isRejected ? 'rejected' : 'not responding'}</Tag>;
   if (latest === undefined) return <Tag>…</Tag>;
   const findings = findingsOf(latest);
   if (findings.length === 0) return <Tag kind="good">healthy</Tag>;
@@ -147,7 +147,7 @@ function Outage({ live: { outage, latest } }: { readonly live: Live }): VNode {
     <div role="alert">
       {outage !== undefined && (
         <p class="failure">
-          No response since {clock(outage.since)}: {outage.reason}.{' '}
+          {outage.isRejected ? 'Rejected' : 'No response'} since {clock(outage.since)}: {outage.reason}.{' '}
           {latest !== undefined && 'The data shown is stale. Try the dashboard of another member.'}
         </p>
       )}

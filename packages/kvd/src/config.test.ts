@@ -72,9 +72,14 @@ describe('settings', () => {
     expect(config('--enable-grpc-gateway=false').dashboardAt).toBeUndefined();
   });
 
-  test('distinguishes an explicit * from the default of --cors and --host-whitelist', () => {
-    expect(config().httpAccess).toEqual({ origins: [], hosts: [] });
+  test("allows only the member's own web pages by default", () => {
+    expect(config().httpAccess).toEqual({ origins: ['self'], hosts: ['auto'] });
     expect(config('--cors=*', '--host-whitelist=*').httpAccess).toEqual({ origins: ['*'], hosts: ['*'] });
+  });
+
+  test('rejects an origin or a host that no request can match', () => {
+    expect(() => config('--cors=app.example')).toThrow(/cors.*"app.example" is not an origin/);
+    expect(() => config('--host-whitelist=auto,kv.example:2379')).toThrow(/whitelist.*"kv.example:2379" is not a host/);
   });
 
   test('maps every member flag to its config field', () => {

@@ -83,28 +83,28 @@ describe('the client port of an embedded member', () => {
     expect((await get(port, '/v3/kv/range', range))[0]).toBe(200);
   });
 
-  test('the gateway of the dashboard serves only its own origin', async () => {
-    const db = await opening({ listenClientUrls, dashboard: true });
-    await db.kv.put('k', 'v');
-    const [port] = db.clientPorts;
-    const foreign = { origin: 'https://other.example' };
-    const rebound = { origin: 'http://other.example', host: 'other.example' };
-    expect(await statusOf(port, '/v3/kv/deleterange', foreign)).toBe(403);
-    expect(await statusOf(port, '/v3/kv/deleterange', rebound)).toBe(421);
-    expect(await statusOf(port, '/v3/watch', { ...foreign, connection: 'upgrade', upgrade: 'websocket' })).toBe(403);
-    expect(await statusOf(port, '/v3/kv/range', { origin: `http://127.0.0.1:${port}` })).toBe(200);
-    expect(await statusOf(port, '/health', { ...rebound, ...foreign })).toBe(200);
-    expect(await db.text.get('k')).toBe('v');
-  });
-
-  test.each([{ enableGrpcGateway: true }, { cors: ['*'], hostWhitelist: ['*'] }])(
-    'the gateway of the dashboard serves any origin with %j',
+  test.each([{ dashboard: true }, { enableGrpcGateway: true }])(
+    'with %j, the gateway serves only its own origin',
     async (options) => {
-      const db = await opening({ listenClientUrls, dashboard: true, ...options });
-      const headers = { origin: 'https://other.example', host: 'kv.example' };
-      expect(await statusOf(db.clientPorts[0], '/v3/kv/range', headers)).toBe(200);
+      const db = await opening({ listenClientUrls, ...options });
+      await db.kv.put('k', 'v');
+      const [port] = db.clientPorts;
+      const foreign = { origin: 'https://other.example' };
+      const rebound = { origin: 'http://other.example', host: 'other.example' };
+      expect(await statusOf(port, '/v3/kv/deleterange', foreign)).toBe(403);
+      expect(await statusOf(port, '/v3/kv/deleterange', rebound)).toBe(421);
+      expect(await statusOf(port, '/v3/watch', { ...foreign, connection: 'upgrade', upgrade: 'websocket' })).toBe(403);
+      expect(await statusOf(port, '/v3/kv/range', { origin: `http://127.0.0.1:${port}` })).toBe(200);
+      expect(await statusOf(port, '/health', { host: rebound.host })).toBe(200);
+      expect(await db.text.get('k')).toBe('v');
     },
   );
+
+  test("the gateway serves any origin with cors: ['*']", async () => {
+    const db = await opening({ listenClientUrls, dashboard: true, cors: ['*'] });
+    const headers = { origin: 'https://other.example', host: 'kv.example' };
+    expect(await statusOf(db.clientPorts[0], '/v3/kv/range', headers)).toBe(200);
+  });
 
   test('supports gRPC reflection', async () => {
     const db = await opening({ listenClientUrls });
@@ -147,6 +147,8 @@ test.each([
   [{ inMemory: true, certFile: 'c', keyFile: 'k' }, 'certFile has no effect without listenClientUrls'],
   [{ inMemory: true, enableGrpcGateway: true }, 'enableGrpcGateway has no effect without listenClientUrls'],
   [{ inMemory: true, listenClientUrls, cors: 'http://a' }, 'cors must be a list'],
+  [{ inMemory: true, listenClientUrls, cors: ['a.example'] }, 'cors: "a.example" is not an origin'],
+  [{ inMemory: true, listenClientUrls, hostWhitelist: ['a:1'] }, 'hostWhitelist: "a:1" is not a host'],
   [
     { inMemory: true, listenClientUrls: ['http://127.0.0.1'] },
     'listenClientUrls: cannot listen on http://127.0.0.1: expected',

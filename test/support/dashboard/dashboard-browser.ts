@@ -11,9 +11,12 @@ export const chromiumProgram: string | undefined = findProgram('chromium-headles
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
-export async function openBrowser(): Promise<Browser> {
+export async function openBrowser(flags: readonly string[] = []): Promise<Browser> {
   // Chromium needs --no-sandbox to run as root, as in containers. It only loads test pages.
-  return chromium.launch({ executablePath: chromiumProgram!, args: ['--no-sandbox', '--disable-dev-shm-usage'] });
+  return chromium.launch({
+    executablePath: chromiumProgram!,
+    args: ['--no-sandbox', '--disable-dev-shm-usage', ...flags],
+  });
 }
 
 /** A browser tab with the dashboard open, which records errors and requests. */

@@ -17,6 +17,13 @@ export class GatewayError extends Error {
   }
 }
 
+/** The member does not accept calls from the page's address. The message names the flag that allows it. */
+export class PageRejectedError extends GatewayError {
+  constructor(message: string) {
+    super(message, failedPrecondition);
+  }
+}
+
 export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   /** Server-side timeout in seconds; default 10. */
@@ -25,6 +32,7 @@ export interface CallOptions {
 
 const unavailable = 14;
 const permissionDenied = 7;
+const failedPrecondition = 9;
 const unauthenticated = 16;
 
 /** Calls the unary method at `/v3/<path>`. Rejects with GatewayError. */
@@ -66,12 +74,17 @@ async function send(path: string, body: string, { signal, seconds }: CallOptions
   const headers: Record<string, string> = { 'Content-Type': 'application/json' };
   if (token !== undefined) headers['Authorization'] = token;
   if (seconds !== undefined) headers['Grpc-Timeout'] = `${seconds}S`;
-  try {
-    return await fetch(`v3/${path}`, { method: 'POST', headers, body, ...(signal && { signal }) });
-  } catch (error) {
-    if (signal?.aborted === true) throw error;
-    throw new GatewayError('this member is not responding', unavailable);
-  }
+  const request = { method: 'POST', headers, body, ...(signal && { signal }) };
+  const response = await fetch(`v3/${path}`, request).catch((error: unknown) => {
+    throw signal?.aborted === true ? error : new GatewayError('this member is not responding', unavailable);
+  });
+  if (isAccessRejection(response)) throw new PageRejectedError((await response.text()).trim());
+  return response;
+}
+
+/** The member's rules for origins and hosts respond in plain text, unlike its gateway. */
+function isAccessRejection({ status, headers }: Response): boolean {
+  return (status === 403 || status === 421) && headers.get('Content-Type')?.startsWith('text/plain') === true;
 }
 
 /** A proxy's JSON may have a `code` too, but only the gateway repeats its message as `error`. */

@@ -2,7 +2,7 @@
  * Polls the member's status and metrics every two seconds while the page is visible, and keeps the
  * last 15 minutes of chart data in memory.
  */
-import { call, GatewayError } from '../api/gateway.ts';
+import { call, GatewayError, PageRejectedError } from '../api/gateway.ts';
 import type { Member, StatusResponse } from '../api/messages.ts';
 import { Metrics } from '../api/metrics.ts';
 import { onSession, session } from '../api/session.ts';
@@ -20,7 +20,7 @@ export interface Change {
 export interface Live {
   readonly latest: Snapshot | undefined;
   /** Set while polls fail, with the time of the first failure and the latest error. */
-  readonly outage: { readonly since: Date; readonly reason: string } | undefined;
+  readonly outage: { readonly since: Date; readonly reason: string; readonly isRejected: boolean } | undefined;
   readonly points: readonly DataPoint[];
   /** Leader changes observed since the page was opened, newest first. */
   readonly leaders: readonly Change[];
@@ -64,7 +64,8 @@ export async function refresh(): Promise<void> {
     update(...(await Promise.all([poll(), readStamps()])));
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
-    live = { ...live, outage: { since: live.outage?.since ?? new Date(), reason } };
+    const isRejected = error instanceof PageRejectedError;
+    live = { ...live, outage: { since: live.outage?.since ?? new Date(), reason, isRejected } };
   }
   isPolling = false;
   timer = setTimeout(() => void refresh(), everyMs);
