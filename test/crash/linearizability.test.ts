@@ -10,7 +10,7 @@ import { Client } from 'quorate/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { runKvctl } from '../support/cli/kvctl.ts';
 import { RawClient } from '../support/clients/raw-client.ts';
-import { type Fault, FaultyCluster } from '../support/cluster/faulty-cluster.ts';
+import { type Fault, FaultInjectedCluster } from '../support/cluster/fault-injected-cluster.ts';
 import { freshRandom } from '../support/cluster/storm.ts';
 import { waitFor } from '../support/servers/kvd-process.ts';
 import { needsMounts } from '../support/storage/mounted-disk.ts';
@@ -31,7 +31,7 @@ async function underLoad(endpoint: string): Promise<void> {
 }
 
 test('both checkers accept the client history of a cluster under faults', needs(porcupineProgram), async () => {
-  const cluster = await FaultyCluster.start(freshRandom(), { hasPower, localReaders: ['m1', 'm2'] });
+  const cluster = await FaultInjectedCluster.start(freshRandom(), { hasPower, localReaders: ['m1', 'm2'] });
   onTestFinished(() => cluster.close(), closeLimitMs);
   const history = join(cluster.directory, 'history');
   const args = ['--endpoints', cluster.endpoints.join(), '--duration', `${durationMs}ms`, '--history', history];
@@ -49,7 +49,7 @@ const threadOptions = { ...needs(porcupineProgram), timeout: durationMs + 300_00
 
 test('members in threads stay linearizable, and apply each acknowledged write once', threadOptions, async () => {
   const application = { program: readMostlyProgram, programFlags: ['--thread'] };
-  const cluster = await FaultyCluster.start(freshRandom(), { ...application, hasPower, localReaders: ['m1'] });
+  const cluster = await FaultInjectedCluster.start(freshRandom(), { ...application, hasPower, localReaders: ['m1'] });
   onTestFinished(() => cluster.close(), closeLimitMs);
   const threadFaults: readonly Fault[] = ['kill', 'exit', 'block', ...(hasPower ? (['power'] as const) : [])];
   const endMs = performance.now() + durationMs;

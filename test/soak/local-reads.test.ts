@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { needs, scaled } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
-import { type Fault, FaultyCluster, memberNames } from '../support/cluster/faulty-cluster.ts';
+import { type Fault, FaultInjectedCluster, memberNames } from '../support/cluster/fault-injected-cluster.ts';
 import { freshRandom } from '../support/cluster/storm.ts';
 import { waitFor } from '../support/servers/kvd-process.ts';
 import { porcupineProgram, runPorcupine } from '../support/workloads/porcupine.ts';
@@ -28,7 +28,7 @@ const modes = ['by default', 'with local reads', 'with threads and cache hits'] 
 test.for(modes)('reads are linearizable under faults %s', options, async (mode) => {
   const isLocal = mode !== 'by default';
   const isCached = mode === 'with threads and cache hits';
-  const cluster = await FaultyCluster.start(freshRandom(), {
+  const cluster = await FaultInjectedCluster.start(freshRandom(), {
     program,
     programFlags: isCached ? ['--thread', '--cached'] : [],
     localReaders: isLocal ? memberNames : [],

@@ -1,6 +1,6 @@
 /**
  * An application that embeds a member and mostly reads. It takes the flags of kvd that
- * `FaultyCluster` passes, and appends its calls to `<data directory>.history` in Porcupine's
+ * `FaultInjectedCluster` passes, and appends its calls to `<data directory>.history` in Porcupine's
  * format. A write is recorded before it starts and again when it returns, so a kill loses none.
  *
  * With `--thread`, its member runs in a thread, and it also writes new keys below `once/`, which it

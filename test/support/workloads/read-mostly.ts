@@ -2,12 +2,12 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { type FaultyCluster, memberNames } from '../cluster/faulty-cluster.ts';
+import { type FaultInjectedCluster, memberNames } from '../cluster/fault-injected-cluster.ts';
 
 export const readMostlyProgram: string = fileURLToPath(new URL('read-mostly-worker.mjs', import.meta.url));
 
 /** Returns the last line that each call recorded. */
-export function historyOf(cluster: FaultyCluster): string[] {
+export function historyOf(cluster: FaultInjectedCluster): string[] {
   const calls = new Map<string, string>();
   for (const line of linesOf(cluster, 'history')) {
     const { client, op, key, callUs } = JSON.parse(line) as Record<string, unknown>;
@@ -17,12 +17,12 @@ export function historyOf(cluster: FaultyCluster): string[] {
 }
 
 /** Returns the keys below `once/` whose writes have been acknowledged so far. */
-export function acknowledgedKeysOf(cluster: FaultyCluster): string[] {
+export function acknowledgedKeysOf(cluster: FaultInjectedCluster): string[] {
   return linesOf(cluster, 'acknowledged');
 }
 
 /** Omits the last line of a file if it is still being written. */
-function linesOf({ directory }: FaultyCluster, extension: string): string[] {
+function linesOf({ directory }: FaultInjectedCluster, extension: string): string[] {
   const textOf = (name: string): string => readFileSync(join(directory, `${name}.${extension}`), 'utf8');
   return memberNames.flatMap((name) => textOf(name).split('\n').slice(0, -1));
 }

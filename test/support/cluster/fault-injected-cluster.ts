@@ -23,7 +23,7 @@ const requestsMax = 100;
 
 export type Fault = 'kill' | 'pause' | 'suspend' | 'cut' | 'hang' | 'power' | 'exit' | 'block';
 
-export interface FaultyClusterOptions {
+export interface FaultInjectedClusterOptions {
   /** Whether the members run on disks that can stall and lose power. */
   readonly hasPower?: boolean;
   /** The members that run with `--local-reads`. */
@@ -34,7 +34,7 @@ export interface FaultyClusterOptions {
   readonly programFlags?: readonly string[];
 }
 
-export class FaultyCluster {
+export class FaultInjectedCluster {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'kvd-faults-'));
   readonly #random: Random;
   readonly #members: KvdProcess[] = [];
@@ -46,8 +46,8 @@ export class FaultyCluster {
     this.#random = random;
   }
 
-  static async start(random: Random, options: FaultyClusterOptions): Promise<FaultyCluster> {
-    const cluster = new FaultyCluster(random);
+  static async start(random: Random, options: FaultInjectedClusterOptions): Promise<FaultInjectedCluster> {
+    const cluster = new FaultInjectedCluster(random);
     try {
       await cluster.#start(options);
       return cluster;
@@ -105,7 +105,12 @@ export class FaultyCluster {
     rmSync(this.directory, { recursive: true });
   }
 
-  async #start({ hasPower = false, localReaders, program, programFlags = [] }: FaultyClusterOptions): Promise<void> {
+  async #start({
+    hasPower = false,
+    localReaders,
+    program,
+    programFlags = [],
+  }: FaultInjectedClusterOptions): Promise<void> {
     const ports = await freePorts(2 * memberNames.length);
     for (const i of memberNames.keys()) this.#cables.push(await CuttableProxy.to(`127.0.0.1:${ports[2 * i + 1]}`));
     const urls = this.#cables.map(({ endpoint }) => `http://${endpoint}`);
