@@ -68,7 +68,7 @@ export const securityFlags = {
   peerSecretRequired: bool(
     'Security',
     true,
-    'Reject peers that do not authenticate with the secret in --peer-secret-file. Set it to false until all members have the secret.',
+    'Reject peers without the secret in --peer-secret-file. Without that file, refuse to run with a peer port that is more open than the client ports. Set it to false until all members have the secret, or if only members can reach the peer port.',
   ),
   selfSignedCertValidity: uint('Security', 1, 'Lifetime of generated self-signed certificates, in years.'),
   tlsMinVersion: version('TLS1.2', 'Oldest TLS version to accept: TLS1.2 or TLS1.3.'),

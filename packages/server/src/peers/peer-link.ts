@@ -85,6 +85,7 @@ export class PeerLink {
   #incarnation = 0n;
   #version: string | undefined;
   #program: string | undefined;
+  #authProblem = '';
   /** Why the peer's last hello was rejected, if it was. */
   #rejection: PeerRejection | undefined;
 
@@ -111,6 +112,11 @@ export class PeerLink {
    */
   get program(): string | undefined {
     return this.#program;
+  }
+
+  /** Why the peer could not run with authentication enabled, according to its last hello. */
+  get authProblem(): string {
+    return this.#authProblem;
   }
 
   /** When the peer accepted the current streams, or undefined if it is disconnected. */
@@ -272,6 +278,7 @@ export class PeerLink {
     this.#incarnation = hello.incarnation;
     this.#version = hello.version;
     this.#program = hello.program;
+    this.#authProblem = hello.authProblem;
     const rejection = rejectionOf({ from: peer, incarnation: hello.incarnation, program: hello.program });
     const isNew = rejection !== this.#rejection;
     this.#rejection = rejection;

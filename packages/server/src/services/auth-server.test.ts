@@ -52,6 +52,7 @@ beforeEach(async () => {
         return hash === `4 ${password.toUpperCase()}`;
       },
     },
+    portGuard: { assertMayEnableAuth: () => {} },
     signer: undefined,
     random: new SeededRandom(1),
     logger: { ...silentLogger, warn: (_message, fields) => void logged.push(fields) },
