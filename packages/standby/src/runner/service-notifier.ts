@@ -9,7 +9,8 @@ export function serviceNotifier(
   log: (text: string) => void,
 ): (state: ServiceState) => void {
   const reported = new Set<ServiceState>();
-  const warn = (message: string, { address }: LogFields = {}): void => log(`${message} (${String(address)})`);
+  const warn = (message: string, { address, error }: LogFields = {}): void =>
+    log(`${message} (${String(address)}): ${String(error)}`);
   return (state) => {
     if ((environment['NOTIFY_SOCKET'] ?? '') === '' || reported.has(state)) return;
     reported.add(state);
