@@ -16,6 +16,7 @@ const parts = {
   client: /^packages\/client\/src\/kv\/kv\.ts$/,
   server: /^packages\/(?:server\/src\/member\.ts|raft\/|mvcc\/|apply\/)/,
   lmdb: /\/node_modules\/lmdb\//,
+  koffi: /\/node_modules\/koffi\//,
   ws: /\/libraries\/ws\.cjs$/,
   undici: /^node:internal\/deps\/undici\//,
 };
@@ -33,13 +34,25 @@ test('`quorate/client` loads only the client, and `quorate` adds the server', as
   expect(await loadedBy("import 'quorate';")).toEqual([['client', 'server']]);
 });
 
-test('only a member with a data directory loads lmdb, and only in its own thread', async () => {
+test('only a member with a data directory loads lmdb and koffi, and only in its own thread', async () => {
   expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server']]);
-  expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb']]);
+  expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb', 'koffi']]);
   expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([
     ['client', 'server'],
-    ['client', 'server', 'lmdb'],
+    ['client', 'server', 'lmdb', 'koffi'],
   ]);
+});
+
+test.for(['client.js', 'client.cjs'])('a bundle of %s needs no native library', async (entry) => {
+  const input = join(root, 'dist', entry);
+  const { output } = await build({
+    input,
+    platform: 'node',
+    external: ['koffi', 'lmdb'],
+    write: false,
+    logLevel: 'silent',
+  });
+  expect(output.filter((file) => file.type === 'chunk' && /"(?:koffi|lmdb)"/.test(file.code))).toEqual([]);
 });
 
 test('a member with a gateway loads neither undici nor, without a WebSocket, ws', async () => {
@@ -206,7 +219,7 @@ test.for(['', ', shared: true'])('open({ dataDir%s }) resolves its path immediat
 
 test('a store opens on a runtime without process.resourceUsage', async () => {
   const program = `delete process.resourceUsage; ${useStore('{ dataDir }').replace("import { open } from 'quorate'", "const { open } = await import('quorate')")}`;
-  expect(await loadedBy(program)).toEqual([['client', 'server', 'lmdb']]);
+  expect(await loadedBy(program)).toEqual([['client', 'server', 'lmdb', 'koffi']]);
 });
 
 const withoutImports = [
@@ -248,7 +261,7 @@ test('chunks read a CommonJS library from its default export, the only one in a 
   expect([imports.length > 0, imports.filter((line) => !line.includes('.default ??'))]).toEqual([true, []]);
 });
 
-test('a CommonJS bundle finds lmdb on NODE_PATH', async () => {
+test('a CommonJS bundle finds lmdb and koffi on NODE_PATH', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const [input, file] = [join(directory, 'app.mjs'), join(directory, 'bundle.cjs')];
@@ -256,7 +269,7 @@ test('a CommonJS bundle finds lmdb on NODE_PATH', async () => {
     open({ dataDir: 'data' }).then((db) => db.close()).then(() => console.log('closed'));`;
   writeFileSync(input, program);
   const output = { file, format: 'cjs', codeSplitting: false } as const;
-  await build({ input, platform: 'node', external: ['lmdb'], output, logLevel: 'silent' });
+  await build({ input, platform: 'node', external: ['koffi', 'lmdb'], output, logLevel: 'silent' });
   const env = { ...process.env, NODE_PATH: join(root, 'node_modules') };
   expect((await promisify(execFile)(process.execPath, [file], { cwd: directory, env })).stdout).toBe('closed\n');
 });

@@ -9,10 +9,21 @@ const { basename } = require('node:path');
 const threads = require('node:worker_threads');
 
 const system = process.env.QUORATE_TEST_PLATFORM;
+if (system === 'darwin') redirectKoffi();
 Object.defineProperty(process, 'platform', { value: system });
 
 const failure = (code) => Object.assign(new Error(code), { code });
 const { listen } = net.Server.prototype;
+
+/** Makes koffi load its Linux binary. */
+function redirectKoffi() {
+  const binary = require(`@koromix/koffi-linux-${process.arch}`);
+  const { prototype } = require('node:module');
+  const load = prototype.require;
+  prototype.require = function (id) {
+    return id.startsWith('@koromix/koffi-') ? binary : load.call(this, id);
+  };
+}
 
 function emulateExclusiveOpen(flag, busyCode) {
   const { openSync, closeSync } = fs;
