@@ -15,6 +15,7 @@ import { validate } from 'dockerfile-utils';
 import { StatefulSet } from 'kubernetes-models/apps/v1/StatefulSet';
 import { HorizontalPodAutoscaler } from 'kubernetes-models/autoscaling/v2/HorizontalPodAutoscaler';
 import { CronJob } from 'kubernetes-models/batch/v1/CronJob';
+import { NetworkPolicy } from 'kubernetes-models/networking.k8s.io/v1/NetworkPolicy';
 import { PodDisruptionBudget } from 'kubernetes-models/policy/v1/PodDisruptionBudget';
 import { PersistentVolumeClaim } from 'kubernetes-models/v1/PersistentVolumeClaim';
 import { Pod } from 'kubernetes-models/v1/Pod';
@@ -107,14 +108,15 @@ test('the compose file creates a valid peer secret once', needs('base64'), () =>
 });
 
 test.each([
-  ['statefulset.yaml', ['Service', 'Service', 'PodDisruptionBudget', 'StatefulSet']],
-  ['fleet.yaml', ['Service', 'PodDisruptionBudget', 'HorizontalPodAutoscaler', 'StatefulSet']],
+  ['statefulset.yaml', ['Service', 'Service', 'NetworkPolicy', 'PodDisruptionBudget', 'StatefulSet']],
+  ['fleet.yaml', ['Service', 'NetworkPolicy', 'PodDisruptionBudget', 'HorizontalPodAutoscaler', 'StatefulSet']],
   ['backup-cronjob.yaml', ['PersistentVolumeClaim', 'CronJob']],
   ['volume-pod.yaml', ['Pod']],
 ])('every object in %s is valid for Kubernetes', (file, kinds) => {
   const models = {
     CronJob,
     HorizontalPodAutoscaler,
+    NetworkPolicy,
     PersistentVolumeClaim,
     Pod,
     PodDisruptionBudget,
@@ -148,6 +150,35 @@ describe('pods', () => {
   test.each(manifests)('%s requests CPU and memory', (file) => {
     const requests = { cpu: expect.any(String), memory: expect.any(String) };
     expect(podOf(file).containers).toMatchObject([{ resources: { requests } }]);
+  });
+
+  test.each(manifests.filter((file) => podOf(file).containers[0].ports !== undefined))(
+    '%s admits only its own namespace to the store, and everyone to its metrics',
+    (file) => {
+      const objects = parseAllDocuments(read(file)).map((document) => document.toJS());
+      const [{ ports }] = podOf(file).containers;
+      const application = ports.filter(({ name }: { name: string }) => name === 'http');
+      const open = [...application.map(({ containerPort }: { containerPort: number }) => containerPort), 2381];
+      expect(objects.filter(({ kind }) => kind === 'NetworkPolicy').map(({ spec }) => spec)).toEqual([
+        {
+          podSelector: { matchLabels: objects.at(-1).spec.template.metadata.labels },
+          policyTypes: ['Ingress'],
+          ingress: [{ from: [{ podSelector: {} }] }, { ports: open.map((port) => ({ port })) }],
+        },
+      ]);
+    },
+  );
+
+  test('all objects are in one namespace, so the backup job reaches the members', () => {
+    for (const file of manifests) expect(read(file)).not.toMatch(/^\s*namespace:/m);
+    expect(podOf('backup-cronjob.yaml').containers[0].env).toContainEqual({
+      name: 'KVCTL_ENDPOINTS',
+      value: 'http://kvd:2379',
+    });
+  });
+
+  test('the backup of a fleet is readable only by its owner', () => {
+    expect(read('fleet.yaml')).toMatch(/^# +umask 077\n(#.+\n)*#.* snapshot save - >/m);
   });
 
   test("the backup claim fits the script's default retention at the default quota", () => {
