@@ -13,6 +13,7 @@ export {
   noCrashPoints,
   SimulatedCrash,
 } from './crash-point.ts';
+export { decodeText, markedEncoding } from './decode-text.ts';
 export { type Disk, type DiskFile, isMacMetadata, isSyncUnsupported, joinPath } from './disk.ts';
 export { closestName, editDistance } from './edit-distance.ts';
 export {

@@ -3,10 +3,11 @@
  * rejected here, because later it would surface only as a connection failure.
  */
 import { createSecureContext } from 'node:tls';
+import { decodeText } from '@quorate/base';
 import { hasCertificate } from '@quorate/rpc/client';
 import { Exit, ExitError } from './exit.ts';
-import { type Io, withoutMark } from './io.ts';
-import { type ByteString, fromBytes, fromText, toBytes, toText } from './text/bytes.ts';
+import type { Io } from './io.ts';
+import { type ByteString, fromText, toText } from './text/bytes.ts';
 
 /** Certificate file paths. An empty path means no file. */
 export interface CertificateFiles {
@@ -34,9 +35,7 @@ export function readCertificates(
 
 function readPem(path: ByteString, readFile: Io['readFile']): Buffer {
   try {
-    const text = withoutMark(fromBytes(readFile(toText(path))));
-    // RFC 7468 allows lines to end with a lone CR, but OpenSSL does not.
-    return toBytes(text.replaceAll(/\r(?!\n)/g, '\n'));
+    return Buffer.from(decodeText(readFile(toText(path)), { fatal: false }));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     const reason = code === 'ENOENT' ? 'no such file or directory' : message;

@@ -1,6 +1,7 @@
 /** Signs and verifies JSON Web Tokens with etcd's claims: `username`, `revision` and `exp`. */
 import { createPrivateKey, createPublicKey, type KeyObject } from 'node:crypto';
 import type { Clock } from '@quorate/base';
+import { decodeText } from '@quorate/base';
 import { KvError } from '@quorate/proto';
 import type { TokenSigner } from '@quorate/server';
 
@@ -59,8 +60,8 @@ function keysOf({ method, privateKey, publicKey }: JwtOptions): Keys {
     if (privateKey === undefined || privateKey.length === 0) throw new TypeError(`${method} needs a private key`);
     return { sign: privateKey, verify: privateKey };
   }
-  const sign = privateKey === undefined ? undefined : createPrivateKey(privateKey);
-  const given = publicKey === undefined ? undefined : createPublicKey(publicKey);
+  const sign = privateKey === undefined ? undefined : createPrivateKey(decodeText(privateKey, { fatal: false }));
+  const given = publicKey === undefined ? undefined : createPublicKey(decodeText(publicKey, { fatal: false }));
   const verify = sign === undefined ? given : createPublicKey(sign);
   if (verify === undefined) throw new TypeError(`${method} needs a private or a public key`);
   // Comparing keys of different types makes Node.js report an error on the next key operation.

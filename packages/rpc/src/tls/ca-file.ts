@@ -2,8 +2,9 @@
  * Detects a CA file without certificates, such as a failed download leaves. OpenSSL accepts it, and
  * then trusts no certificate.
  */
-import { readFileSync } from 'node:fs';
+
 import type { Logger } from '@quorate/base';
+import { readTlsFile } from './read-tls-file.ts';
 import { TlsError, type TlsSettings } from './settings.ts';
 import { hasCertificate } from './x509.ts';
 
@@ -16,7 +17,7 @@ export function checkReloadedCas({ trustedCaFile }: TlsSettings, ca: Buffer | un
 export function warnOfMissingCas({ trustedCaFile: file }: TlsSettings, logger: Pick<Logger, 'warn'>): void {
   if (file === '') return;
   try {
-    if (hasCertificate(readFileSync(file))) return;
+    if (hasCertificate(readTlsFile(file))) return;
   } catch {
     // The port that uses an unreadable file reports it.
     return;

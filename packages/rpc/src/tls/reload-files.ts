@@ -4,7 +4,8 @@
  * files are invalid, such as a certificate whose key is not written yet, the previous value stays
  * in use.
  */
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
+import { readTlsFile } from './read-tls-file.ts';
 import { TlsError } from './settings.ts';
 
 export interface FromFilesOptions<T> {
@@ -77,7 +78,7 @@ function stampOf(path: string): string {
 
 function read(path: string): Buffer {
   try {
-    return readFileSync(path);
+    return readTlsFile(path);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     throw new TlsError(`open ${path}: ${code === 'ENOENT' ? 'no such file or directory' : message}`, { cause: error });

@@ -1,7 +1,7 @@
 /** Reads PEM bundles, and the certificate fields that X509Certificate does not expose. */
 import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { DerTag, type DerValue, der, derValues, oid } from './der.ts';
+import { readTlsFile } from './read-tls-file.ts';
 
 /** OIDs of certificate extensions (RFC 5280, 4.2.1), and Netscape's predecessor of key usages. */
 export const ExtensionId = {
@@ -28,7 +28,7 @@ export function certificatesIn(bundle: string | Buffer | undefined): X509Certifi
 /** Returns no certificates if the file is unreadable, which the port that uses it reports. */
 export function certificatesInFile(path: string): X509Certificate[] {
   try {
-    return certificatesIn(readFileSync(path));
+    return certificatesIn(readTlsFile(path));
   } catch {
     return [];
   }

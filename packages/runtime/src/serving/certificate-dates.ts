@@ -5,6 +5,7 @@
 import { createPrivateKey, type X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
+import { decodeText } from '@quorate/base';
 import { certificatesInFile, intermediatesOf, validityOf } from '@quorate/rpc/tls';
 
 const hourMs = 3_600_000;
@@ -66,7 +67,7 @@ const expirationMetric = {
 
 function matchesKey(leaf: X509Certificate | undefined, keyFile: string): boolean {
   try {
-    return leaf?.checkPrivateKey(createPrivateKey(readFileSync(keyFile))) === true;
+    return leaf?.checkPrivateKey(createPrivateKey(decodeText(readFileSync(keyFile), { fatal: false }))) === true;
   } catch {
     // The TLS listener reports an unreadable or invalid key.
     return false;

@@ -204,3 +204,15 @@ test('reads a secret file written on Windows, and names a missing file in the er
   expect(of('windows').prove('reached', challenge)).toEqual(of('plain').prove('reached', challenge));
   expect(() => of('nowhere')).toThrow(/^cannot use the peer secret file: open .*nowhere: no such file or directory$/);
 });
+
+test.each([
+  ['a byte order mark and CRLF', Buffer.from(`\ufeff${old}\r\n`)],
+  ['UTF-16', Buffer.from(`\ufeff# clé\r\n${old}\r\n`, 'utf16le')],
+  ['a comment in Latin-1', Buffer.from(`# clé\r${old}\r`, 'latin1')],
+])('derives the same secret from a file with %s', (_, bytes) => {
+  const challenge: Challenge = { nonces: [Buffer.alloc(32), Buffer.alloc(32)], to: 1n, channel: Buffer.alloc(0) };
+  const proofsOf = (file: string): Buffer[] =>
+    new PeerSecrets({ file, isRequired: true }, silentLogger).prove('connects', challenge);
+  writeFileSync(join(directory, 'saved'), bytes);
+  expect(proofsOf(join(directory, 'saved'))).toEqual(proofsOf(write('clean', old)));
+});
