@@ -52,14 +52,32 @@ describe('a new password', () => {
   });
 
   test.each([
-    ['two words\n', 'two', true],
-    ['two\u00a0words\n', 'two', true],
-    [' d\u00e9j\u00e0vu\r\n', 'd\u00e9j\u00e0vu', false],
-  ])('reads piped %j as %j, and warns if it dropped anything', async (piped, password, warns) => {
-    const stdin = Buffer.from(piped).toString('latin1');
-    const { code, requests, stderr } = await member().run('user add a --interactive=false', { stdin });
-    expect([code, AuthUserAddRequest.decode(requests[0]!.request).password]).toEqual([0, password]);
-    expect(stderr).toMatch(warns ? /^Warning: .* first whitespace/ : /^$/);
+    ['spaces', Buffer.from(' two  words \n'), ' two  words '],
+    ['CRLF', Buffer.from('déjà vu\r\n'), 'déjà vu'],
+    ['a byte order mark and no newline', Buffer.from('\ufeffdéjà vu'), 'déjà vu'],
+    ['UTF-16', Buffer.from('\ufeffdéjà \u010a\r\n', 'utf16le'), 'déjà \u010a'],
+  ])('is the whole of a piped line with %s, as at login', async (_, piped, password) => {
+    const stdin = piped.toString('latin1');
+    const added = await member().run('user add a --interactive=false', { stdin });
+    const login = await member().run('--user a get k', { stdin });
+    expect([added.code, added.stderr]).toEqual([0, '']);
+    expect(AuthUserAddRequest.decode(added.requests[0]!.request).password).toBe(password);
+    expect(AuthenticateRequest.decode(login.requests[0]!.request).password).toBe(password);
+  });
+
+  test.each([
+    ['user add a:', '', 'empty password'],
+    ['user add a --interactive=false', '', 'empty password'],
+    ['user passwd a --interactive=false', ' \r\n', 'empty password'],
+    ['user passwd a --interactive=false', '\xef\xbb\xbf\r\n', 'empty password'],
+    ['user passwd a --interactive=false', '\xef\xe0\xf0\n', 'the password is not valid UTF-8'],
+    ['user passwd a --interactive=false', 'p\0w\0\n\0', 'the password is not valid UTF-8'],
+    ['user add a:\xe9', '', 'the password is not valid UTF-8'],
+    ['user add a --new-user-password \xe9', '', 'the password is not valid UTF-8'],
+    ['user add a --new-user-password pw --no-password', '', 'mutually exclusive'],
+  ])('%j with the input %j sends nothing', async (line, stdin, message) => {
+    const outcome = await member().run(line, { stdin });
+    expect(outcome).toMatchObject({ code: 128, stderr: expect.stringContaining(message), requests: [] });
   });
 
   test('preserves a new password exactly as typed', async () => {
@@ -96,6 +114,11 @@ describe('--user', () => {
     const { status, message } = new KvError('authFailed');
     const outcome = await member().reject(authenticate, status, message).run('--user ann:x get k');
     expect(outcome).toMatchObject({ code: 2, stderr: `Error: ${message}\n` });
+  });
+
+  test('does not print the value of a misspelled environment variable', async () => {
+    const { stderr } = await member().run('get k', { env: { KVCTL_PASS: 'secret' } });
+    expect(stderr).toBe('Warning: unrecognized environment variable KVCTL_PASS\n');
   });
 
   test('hides the password in --debug output', async () => {

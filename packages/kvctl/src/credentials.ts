@@ -1,7 +1,8 @@
 /** Resolves `--user` and `--password`, prompting for a missing password. */
+import { isUtf8 } from 'node:buffer';
 import { Exit, ExitError } from './exit.ts';
 import type { Terminal } from './io.ts';
-import type { ByteString } from './text/bytes.ts';
+import { type ByteString, toBytes, toText, trimSpace } from './text/bytes.ts';
 
 /** A user name and password. Both are empty if no user is set. */
 export interface Credentials {
@@ -26,11 +27,21 @@ export function splitUser(text: ByteString): Credentials | undefined {
   return colon < 0 ? undefined : { user: text.slice(0, colon), password: text.slice(colon + 1) };
 }
 
-/** Prompts twice for a new password. Throws ExitError if it is empty or the two differ. */
-export async function newPassword(name: ByteString, terminal: Terminal): Promise<ByteString> {
-  const password = await terminal.readSecret(`Password of ${name}: `);
-  if (password === '') throw new ExitError(Exit.badArgs, 'empty password');
+/** Prompts twice for a new password. Throws ExitError if it is unusable or the two differ. */
+export async function promptNewPassword(name: ByteString, terminal: Terminal): Promise<string> {
+  const typed = await terminal.readSecret(`Password of ${name}: `);
+  const password = parseNewPassword(typed);
   const again = await terminal.readSecret(`Type password of ${name} again for confirmation: `);
-  if (again !== password) throw new ExitError(Exit.badArgs, 'given passwords are different');
+  if (again !== typed) throw new ExitError(Exit.badArgs, 'given passwords are different');
   return password;
+}
+
+/** Returns the password unchanged, as text. Throws ExitError if it is blank, or if decoding would alter it. */
+export function parseNewPassword(password: ByteString): string {
+  if (trimSpace(password) === '') throw new ExitError(Exit.badArgs, 'empty password');
+  // UTF-16 without a byte order mark is often valid UTF-8, but has NUL characters.
+  if (!isUtf8(toBytes(password)) || password.includes('\0')) {
+    throw new ExitError(Exit.badArgs, 'the password is not valid UTF-8 text; convert it to UTF-8');
+  }
+  return toText(password);
 }

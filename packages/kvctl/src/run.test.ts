@@ -210,7 +210,7 @@ describe('the environment', () => {
 
   test('sets the flags of a command group, but not those of a command', async () => {
     const { stderr } = await cluster().run('get k', { env: { KVCTL_PREFIX: 'true' } });
-    expect(stderr).toBe('Warning: unrecognized environment variable KVCTL_PREFIX=true\n');
+    expect(stderr).toBe('Warning: unrecognized environment variable KVCTL_PREFIX\n');
     const members = cluster().respond(clusterService.methods.memberList, { members: [] });
     const { requests } = await members.run('endpoint health', { env: { KVCTL_CLUSTER: 'true' } });
     expect(requests.map(({ path }) => path)).toEqual(['/etcdserverpb.Cluster/MemberList']);

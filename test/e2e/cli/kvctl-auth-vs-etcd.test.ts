@@ -23,7 +23,7 @@ const walk: readonly string[] = [
   'user add root --new-user-password rootpw',
   'user add ann:pw',
   '-w json user add bob --no-password',
-  'user add carl --interactive=false < two words\n',
+  'user add carl --interactive=false < word\n',
   'user add dora < pw\npw\n',
   'user add e:f:g',
   'user add y:p --no-password',
@@ -116,8 +116,7 @@ async function outcomes(run: Run, endpoint: string): Promise<string[]> {
     const [words, stdin = ''] = line.split(' < ', 2) as [string, string?];
     const args = words.split(' ').map((word) => (word === "''" ? '' : word));
     const { code, stdout, stderr } = masked(await run(args, stdin));
-    // Both truncate a piped password at whitespace, but only kvctl warns.
-    const text = `${code} ${stdout}${stderr.replace(/^(?:stty: |Warning: as in etcdctl, ).*\n/gm, '')}`;
+    const text = `${code} ${stdout}${stderr.replace(/^stty: .*\n/gm, '')}`;
     results.push(`${line}\n${normalize(text, args).replaceAll(endpoint, '<endpoint>')}`);
   }
   return results;

@@ -12,8 +12,6 @@ import { fromText, toText } from '../text/bytes.ts';
 
 /** Polling interval for `--watch`. */
 const watchIntervalMs = 1_000;
-/** Moves the cursor to the top left and erases the screen. */
-const clearScreen = '\x1b[H\x1b[J';
 
 /** Exit codes in the Nagios convention. */
 const codes = { ok: 0, warning: 1, critical: 2 } satisfies Record<StandbyLevel, number>;
@@ -87,7 +85,7 @@ function watch({ terminal, format }: Session, poll: () => Promise<Poll>): Promis
     while (!stop.aborted) {
       const result = await Promise.race([stopped, poll().catch(failedPoll)]);
       if (result === undefined) return;
-      if (isScreen) terminal.out(clearScreen);
+      if (isScreen) terminal.clearScreen();
       if (isScreen || result.content !== last) result.show();
       last = result.content;
       await Promise.race([stopped, terminal.pause(watchIntervalMs)]);

@@ -2,6 +2,7 @@
  * kvctl represents text as byte strings, with one character per byte. Keys and values need not be
  * valid UTF-8, and this lets them pass unchanged through arguments, transactions and messages.
  */
+import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '@quorate/base';
 
 /** A string in which each character is one byte, from 0 to 255. */
@@ -18,6 +19,20 @@ export function fromText(text: string): ByteString {
  */
 export function printable(text: string): ByteString {
   return fromText(escapeControls(text));
+}
+
+/** Matches what may be a multibyte UTF-8 character, or else a byte other than printable ASCII, tab and newline. */
+const unusual = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[^\t\n -~]/g;
+
+/**
+ * Escapes control characters other than tab and newline, which cannot hide or overwrite text. Also
+ * escapes bytes that are not UTF-8, because some terminals treat them as C1 controls.
+ */
+export function escapeForTerminal(text: ByteString): ByteString {
+  return text.replace(unusual, (part) => {
+    const bytes = toBytes(part);
+    return isUtf8(bytes) ? printable(bytes.toString()) : hexEscape(bytes);
+  });
 }
 
 export function fromBytes(bytes: Uint8Array): ByteString {
