@@ -1,4 +1,3 @@
-import { warningsOf } from '@quorate/client/testing';
 import { expect, test } from 'vitest';
 import { open } from './open.ts';
 import { memberConfigOf, type OpenOptions, parseOpenOptions, type Tuning } from './options.ts';
@@ -8,7 +7,7 @@ function configOf(tuning: object) {
 }
 
 test.each(['backendBatchLimit', 'compactionBatchLimit', 'maxRequestBytes'])('0 selects the default of %s', (name) => {
-  for (const zero of [0, '0', 0n, false]) expect(configOf({ [name]: zero })).toEqual(configOf({}));
+  for (const zero of [0, '0', 0n]) expect(configOf({ [name]: zero })).toEqual(configOf({}));
 });
 
 test.each<Tuning>([
@@ -25,9 +24,8 @@ test.each<[Tuning, string]>([
   [{ compactionBatchLimit: 0.5 }, 'compactionBatchLimit must be at least 1, not 0.5'],
   [{ maxRequestBytes: -1 }, 'maxRequestBytes must be above 0, not -1'],
   [{ walSegmentBytes: Infinity }, 'walSegmentBytes must be at most 1099511627776, not Infinity'],
-])('warns about %o, and uses the default', async (tuning, message) => {
-  const warnings = await warningsOf(() => expect(configOf(tuning)).toEqual(configOf({})));
-  expect(warnings).toEqual([`${message}; using the default`]);
+])('rejects %o', (tuning, message) => {
+  expect(() => configOf(tuning)).toThrow(new TypeError(message));
 });
 
 test.each<Tuning>([{ electionMs: Number.MAX_SAFE_INTEGER }, { electionMs: Infinity, heartbeatMs: 0.01 }])(
@@ -54,10 +52,18 @@ test('runs with a fractional count and an infinite progress interval', async () 
 });
 
 test.each([
-  [{ tuning: { memory: 512 } }, 'tuning has no option "memory"; did you mean memoryBudgetBytes?'],
-  [{ memoryBudgetBytes: 512 }, 'open has no option "memoryBudgetBytes"'],
-  [{ local: true }, 'open has no option "local"; did you mean localReads?'],
-])('only warns of %o, which resembles an option of a later release', async (own, warning) => {
-  const warnings = await warningsOf(async () => parseOpenOptions({ inMemory: true, ...own } as OpenOptions));
-  expect(warnings).toEqual([expect.stringContaining(warning)]);
+  [{ tuning: { memory: 512 } }, 'tuning has no option "memory"; it is called memoryBudgetBytes'],
+  [{ memoryBudgetBytes: 512 }, 'open has no option "memoryBudgetBytes"; it belongs in tuning'],
+  [{ tuning: { quotaBackendBytes: false } }, 'quotaBackendBytes must be a number, not false'],
+  [{ tuning: { rowCacheBytes: 1 } }, 'tuning.rowCacheBytes has no effect with inMemory'],
+  [{ tuning: { autoCompaction: { mode: 'periodic', periodMs: 1, revisions: 1 } } }, 'autoCompaction must be false,'],
+  [{ tuning: { autoCompaction: { mode: 'revision', revisions: 1, keep: 1 } } }, 'autoCompaction has no option "keep"'],
+  [{ cluster: { state: 'Existing' } }, "state must be one of new, existing, not 'Existing'"],
+  [{ auth: true }, /^open has no option "auth"; .* call db\.auth\.enable\(\)$/],
+  [{ password: 'p' }, /^open has no option "password"; .* call db\.auth\.enable\(\)$/],
+  [{ tls: {} }, 'open has no option "tls"; use certFile and keyFile'],
+  [{ peerSecret: 's' }, 'open has no option "peerSecret"; write the secret to a file, and set cluster.peerSecretFile'],
+  [{ cluster: { peerSecret: 's' } }, 'cluster has no option "peerSecret"; write the secret to a file'],
+])('rejects %j, which would have no effect', (own, message) => {
+  expect(() => parseOpenOptions({ inMemory: true, ...own } as OpenOptions)).toThrow(message);
 });

@@ -209,12 +209,6 @@ describe('process warnings without a logger', () => {
   });
   afterEach(() => void process.off('warning', listener));
 
-  test('warns of a boolean quota, and uses the default', async () => {
-    const db = await opening({ inMemory: true, tuning: { quotaBackendBytes: false as never } });
-    await db.text.put('key', 'value');
-    await expect.poll(() => warned).toEqual(['quotaBackendBytes must be a number, not false; using the default']);
-  });
-
   test('warns when the store is filling up, with advice', async () => {
     const db = await opening({ inMemory: true, tuning: { quotaBackendBytes: 1_000_000 } });
     for (let i = 0; i < 17; i++) await db.text.put(`key/${i}`, 'x'.repeat(50_000));
@@ -351,11 +345,6 @@ test.each([
   const error = await startService().catch((reason: Error) => reason);
   expect(error).toMatchObject({ message: expect.stringContaining(message) });
   expect((error as Error).stack).toMatch(/^TypeError: .*\n +at startService .*quorate\.test\.ts/);
-});
-
-test('ignores unknown and undefined options, because the object may be shared', async () => {
-  const options = { inMemory: true, port: 80, members: undefined, tuning: { color: 'red' } } as OpenOptions;
-  await opening(options);
 });
 
 describe('closing', () => {

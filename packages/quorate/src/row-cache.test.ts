@@ -58,13 +58,12 @@ test('a list is complete if the ring wraps during it, and the cache stays within
 });
 
 test.each([
-  ['with a size of 0', { rowCacheBytes: 0 }, false, []],
-  ['in memory', {}, true, []],
-  ['in memory with a size, which warns', { rowCacheBytes: mebibyte }, true, [[expect.stringContaining('no effect')]]],
-])('there is no cache %s', async (_, tuning, inMemory, warnings) => {
+  ['with a size of 0', { rowCacheBytes: 0 }, false],
+  ['in memory', {}, true],
+])('there is no cache %s', async (_, tuning, inMemory) => {
   const warn = vi.fn();
   onTestFinished(replaceSystem({ ...system(), warn }));
   const { metrics, expectList } = await start(tuning, inMemory);
   await expectList();
-  expect([await metrics(), warn.mock.calls]).toEqual([{}, warnings]);
+  expect([await metrics(), warn.mock.calls]).toEqual([{}, []]);
 });

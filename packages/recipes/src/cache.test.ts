@@ -3,7 +3,6 @@ import { KvError, RpcError, StatusCode } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { Cache, type CacheOptions } from './cache.ts';
-import { captureWarnings } from './queue/testing/queue-cluster.ts';
 
 const caches: Cache[] = [];
 afterEach(() => {
@@ -116,11 +115,11 @@ describe('a cache', () => {
     expect(Object.keys(cluster.state)).toEqual(['cache/users/admins/values/1']);
   });
 
-  test('warns about a name whose keys are among those of another cache', () => {
-    const warnings = captureWarnings();
+  test('rejects a name whose keys are among those of another cache', () => {
     const db = new MiniCluster().client();
-    for (const name of ['a/b', 'values', 'a/values2', 'a/claims']) new Cache(db, name, { ttl: 60, localBytesMax: 0 });
-    expect(warnings).toEqual([expect.stringContaining("'a/claims'")]);
+    const create = (name: string) => () => new Cache(db, name, { ttl: 60, localBytesMax: 0 });
+    for (const name of ['a/b', 'values', 'a/values2']) expect(create(name)).not.toThrow();
+    expect(create('a/claims')).toThrow("the keys of cache 'a/claims' overlap with those of a cache named 'a'");
   });
 
   test('expires a value on time even if its lease lives on', async () => {
@@ -327,7 +326,7 @@ describe('a cache', () => {
     const { here, value } = await setUp();
     const loaded = await value(here.get(7, () => ({ name: 'Ada' })));
     expect(await value(here.get('7'))).toBe(loaded);
-    expect(await value(Promise.all([7, 8].map(here.delete, here)))).toEqual([true, false]);
+    expect(await value(Promise.all([7, 8].map((key) => here.delete(key))))).toEqual([true, false]);
   });
 
   test('rejects invalid keys, unknown options and extra arguments', async () => {

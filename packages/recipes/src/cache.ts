@@ -15,10 +15,9 @@ import {
   isTransient,
   limitNames,
   type OptionTable,
-  parseStrictOptions,
+  parseOptions,
   warn,
   warnOfMilliseconds,
-  warnOnce,
   within,
 } from '@quorate/client/internal';
 import type { Found } from './cache/entry.ts';
@@ -92,8 +91,8 @@ const outagePollMs = 500;
  *   stale.
  * - Stored entries keep their TTL, so call `clear` if a shorter `ttl` must apply to them.
  * - Changes no longer reach a process whose permission to read the cache was revoked.
- * - Caches with different names are independent, unless a name contains the segment `/values` or
- *   `/claims`, which causes a warning.
+ * - Caches with different names are independent. A name that contains the segment `/values` or
+ *   `/claims` is a TypeError.
  *
  * @example
  * ```ts
@@ -117,13 +116,11 @@ export class Cache<Value = unknown> {
   /** Caches with the same name share their entries. */
   constructor(db: ValueSpace, name: string, options: CacheOptions) {
     checkSpace('a cache', db);
-    this.#options = parseStrictOptions('a cache', options, optionNames);
-    const { ttl, localBytesMax = localBytesDefault, loaderTimeoutMs, onStoreError } = this.#options;
+    this.#options = parseOptions('a cache', options, optionNames);
+    const { ttl, localBytesMax = localBytesDefault, loaderTimeoutMs } = this.#options;
     checkEntryTtl(ttl);
     checkLoaderTimeout(loaderTimeoutMs);
-    if (onStoreError !== undefined && typeof onStoreError !== 'function')
-      throw new TypeError(`onStoreError must be a function, not ${inspect(onStoreError)}`);
-    warnOfOverlap(name);
+    checkOverlap(name);
     this.#db = db;
     this.#name = name;
     this.#prefix = `cache/${name}/`;
@@ -157,7 +154,7 @@ export class Cache<Value = unknown> {
     if (typeof loadOrLimits === 'object') checkArgumentCount('get(key, limits)', [options]);
     const given = load === undefined ? (loadOrLimits ?? options) : options;
     const names = load === undefined ? limitNames : loadNames;
-    const parsed = given === undefined ? undefined : parseStrictOptions('get', given as CacheLoadOptions, names);
+    const parsed = given === undefined ? undefined : parseOptions('get', given as CacheLoadOptions, names);
     const { timeoutMs, signal } = parsed ?? {};
     this.#closed.signal.throwIfAborted();
     signal?.throwIfAborted();
@@ -177,7 +174,7 @@ export class Cache<Value = unknown> {
   set(key: CacheKey, value: Value, options?: CacheSetOptions): Promise<void>;
   async set(cacheKey: CacheKey, value: Value, options: CacheSetOptions = {}, ...extra: unknown[]): Promise<void> {
     checkArgumentCount('set(key, value, options)', extra);
-    const { ttl = this.#options.ttl, ...limits } = parseStrictOptions('set', options, setNames);
+    const { ttl = this.#options.ttl, ...limits } = parseOptions('set', options, setNames);
     const key = keyText(cacheKey);
     checkEntryTtl(ttl);
     this.#invalidate(key, await this.#stored.put(key, value, ttl, limits));
@@ -188,11 +185,7 @@ export class Cache<Value = unknown> {
    * expired, which is true for only one of several concurrent calls.
    */
   delete(key: CacheKey, limits?: Limits): Promise<boolean>;
-  /** Accepts the arguments of a collection's callback: `keys.forEach(cache.delete, cache)`. @hidden */
-  delete(key: CacheKey, index: unknown, keys: Iterable<unknown>): Promise<boolean>;
-  /** @hidden */
-  delete(key: CacheKey): Promise<boolean>;
-  async delete(cacheKey: CacheKey, given: unknown = {}, ...extra: unknown[]): Promise<boolean> {
+  async delete(cacheKey: CacheKey, given: Limits = {}, ...extra: unknown[]): Promise<boolean> {
     const limits = callLimits('delete(key, limits)', given, extra);
     const key = keyText(cacheKey);
     const { revision, isDeleted } = await this.#stored.delete(key, limits);
@@ -202,7 +195,7 @@ export class Cache<Value = unknown> {
 
   /** Deletes all entries. */
   async clear(limits: Limits = {}): Promise<void> {
-    await this.#stored.clear(parseStrictOptions('clear', limits, limitNames));
+    await this.#stored.clear(parseOptions('clear', limits, limitNames));
     this.#loads.clear();
     this.#copies.clear();
   }
@@ -299,11 +292,11 @@ function keyText(key: unknown): string {
   throw new TypeError(`a cache key must be a string or a number, not ${inspect(key, { depth: 0 })}`);
 }
 
-function warnOfOverlap(name: string): void {
+function checkOverlap(name: string): void {
   const outer = /^(.*?)\/(?:values|claims)(?:\/|$)/s.exec(name)?.[1];
   if (outer === undefined) return;
   const text = `the keys of cache ${inspect(name)} overlap with those of a cache named ${inspect(outer)}`;
-  warnOnce(`${text}; avoid "/values" and "/claims" in the name of a cache`, 'overlapping caches');
+  throw new TypeError(`${text}; avoid "/values" and "/claims" in the name of a cache`);
 }
 
 function checkEntryTtl(ttl: number): void {

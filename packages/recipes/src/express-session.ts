@@ -8,7 +8,6 @@ import type { Limits, ValueSpace } from '@quorate/client';
 import { type SessionData, Store } from 'express-session';
 import { type Callback, callBack } from './sessions/callbacks.ts';
 import { SessionRecords, type SessionStoreOptions } from './sessions/session-records.ts';
-import { isCollectionCallback } from './shared/call-limits.ts';
 
 export type { SessionStoreOptions };
 
@@ -75,11 +74,8 @@ export class SessionStore extends Store {
    * Logs a user out everywhere: destroys every stored session for which `userOf` returned `user`,
    * and returns their number. A request in flight cannot restore such a session.
    */
-  endSessionsOf(user: string | number, limits?: Limits): Promise<number>;
-  /** Accepts the arguments of a collection's callback: `users.map(store.endSessionsOf, store)`. @hidden */
-  endSessionsOf(user: string | number, limits?: Limits | number | string): Promise<number>;
-  endSessionsOf(user: string | number, limits: unknown = {}, ...extra: unknown[]): Promise<number> {
-    return this.#sessions.endSessionsOf(user, isCollectionCallback(extra) ? {} : (limits as Limits));
+  endSessionsOf(user: string | number, limits?: Limits): Promise<number> {
+    return this.#sessions.endSessionsOf(user, limits);
   }
 
   /** Reads all sessions, by their ids. */

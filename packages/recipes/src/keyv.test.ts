@@ -37,12 +37,12 @@ test('iterating without a namespace skips the marker of a cleared namespace', as
   expect(entries).toEqual([['a', 'value']]);
 });
 
-test('stores a value whose ttl is not a number without an expiry, and warns', async () => {
+test('rejects a ttl that is not a number, instead of keeping the value forever', async () => {
   const { cluster, store } = setUp();
-  const warnings = captureWarnings();
-  await store().set('a', 'value', '1h' as never);
-  expect([cluster.state, cluster.leases.size]).toEqual([{ 'keyv/a': 'value' }, 0]);
-  expect(warnings).toEqual(["a Keyv value never expires, because its ttl is '1h' instead of milliseconds"]);
+  await expect(store().set('a', 'value', '1h' as never)).rejects.toThrow(
+    new TypeError("the ttl of a Keyv value must be a number of milliseconds, not '1h'"),
+  );
+  expect(cluster.state).toEqual({});
 });
 
 test('does not mistake a long ttl for one in the wrong unit', async () => {

@@ -6,7 +6,7 @@
 
 import { inspect } from 'node:util';
 import type { Limits, ValueSpace } from '@quorate/client';
-import { checkArgumentCount, limitNames, type OptionTable, parseStrictOptions } from '@quorate/client/internal';
+import { checkArgumentCount, limitNames, type OptionTable, parseOptions } from '@quorate/client/internal';
 import { toPayload } from './pubsub/format.ts';
 import { Publisher } from './pubsub/publisher.ts';
 import { type MessageHandler, type SubscribeOptions, Subscriber, type Subscription } from './pubsub/subscriber.ts';
@@ -44,7 +44,7 @@ export async function publish(
   checkArgumentCount('publish(db, channel, message, options)', extra);
   checkSpace('publish', db);
   checkChannel(channel, false);
-  const limits = parseStrictOptions('publish', options, limitNames);
+  const limits = parseOptions('publish', options, limitNames);
   limits.signal?.throwIfAborted();
   await Publisher.of(db).publish(channel, toPayload(message), limits);
 }
@@ -67,7 +67,7 @@ export async function subscribe<Message = unknown>(
 ): Promise<Subscription> {
   checkArgumentCount('subscribe(db, channel, handler, options)', extra);
   checkSpace('subscribe', db);
-  const parsed = parseStrictOptions('subscribe', options, subscribeNames);
+  const parsed = parseOptions('subscribe', options, subscribeNames);
   checkChannel(channel, parsed.prefix === true);
   if (typeof handler !== 'function') throw new TypeError(`subscribe needs a handler function, not ${inspect(handler)}`);
   const subscriber = new Subscriber(db, channel, handler as MessageHandler<unknown>, parsed);

@@ -123,7 +123,7 @@ describe('a rate limiter', () => {
     await expect(one.consume('ada', 1, { timeout: 5 } as never)).rejects.toThrow('it is called timeoutMs');
     await one.consume(7 as never);
     expect(Object.keys(cluster.state)).toEqual(['rate-limiter/logins/7']);
-    await Promise.all(['7'].map(one.reset.bind(one)));
+    await one.reset('7');
     expect(cluster.state).toEqual({});
   });
 

@@ -11,7 +11,7 @@ import {
   jsonCodec,
   limitNames,
   type OptionTable,
-  parseStrictOptions,
+  parseOptions,
   ValueUpdates,
   warnOfMilliseconds,
 } from '@quorate/client/internal';
@@ -86,7 +86,7 @@ export class RateLimiter {
   /** Limiters with the same name share their buckets and must have the same options. */
   constructor(db: ValueSpace, name: string, options: RateLimiterOptions) {
     checkSpace('a rate limiter', db);
-    const { points, duration } = parseStrictOptions('a rate limiter', options, optionNames);
+    const { points, duration } = parseOptions('a rate limiter', options, optionNames);
     this.#db = db;
     this.#updates = updatesByDb.get(db) ?? new ValueUpdates(db, jsonCodec, { batchesKeys: true });
     updatesByDb.set(db, this.#updates);
@@ -146,8 +146,6 @@ export class RateLimiter {
 
   /** Refills a key's bucket. Other processes may keep rejecting the key for up to a second. */
   reset(key: string, options?: Limits): Promise<void>;
-  /** Accepts the arguments of a collection's callback: `keys.forEach(limiter.reset, limiter)`. @hidden */
-  reset(key: string): Promise<void>;
   async reset(key: string, options: Limits = {}, ...extra: unknown[]): Promise<void> {
     const limits = callLimits('reset(key, options)', options, extra);
     const stored = this.#storedKey(key);
@@ -163,7 +161,7 @@ export class RateLimiter {
   #parseCall(method: string, points: number, options: Limits): Limits {
     if (aboveZero('points', points) > this.#points)
       throw new RangeError(`cannot consume ${points} points: the limit is ${this.#points}`);
-    const limits = parseStrictOptions(method, options, limitNames);
+    const limits = parseOptions(method, options, limitNames);
     limits.signal?.throwIfAborted();
     return limits;
   }

@@ -6,7 +6,7 @@
 
 import { inspect } from 'node:util';
 import { ClosedError, EventType, type ValueSpace } from '@quorate/client';
-import { callListener, type OptionTable, parseStrictOptions } from '@quorate/client/internal';
+import { callListener, type OptionTable, parseOptions } from '@quorate/client/internal';
 import type { Driver, TransactionOptions, Unwatch, WatchCallback } from 'unstorage';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
@@ -24,7 +24,7 @@ export interface QuorateDriverOptions {
   readonly ttl?: number;
 }
 
-const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'number' };
+const optionNames: OptionTable<QuorateDriverOptions> = { base: 'string', ttl: 'number' };
 
 /**
  * Stores the items of an `unstorage` for all processes. Its `watch` reports changes from every
@@ -55,12 +55,12 @@ const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'numbe
  */
 export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}): Driver {
   checkSpace('a driver', db);
-  const parsed = parseStrictOptions('a driver', options, optionNames);
+  const parsed = parseOptions('a driver', options, optionNames);
   const items = new StoredItems(db, parsed.base ?? 'unstorage', Boolean(parsed.ttl));
   const disposed = new AbortController();
   // Batch writes may pass no options, and the others may include those of other drivers.
   const ttlOf = (item: TransactionOptions | undefined): number | undefined => {
-    const { ttl = parsed.ttl } = parseStrictOptions('setItem', { ttl: zeroIfNaN(item?.['ttl']) }, optionNames);
+    const { ttl = parsed.ttl } = parseOptions('setItem', { ttl: zeroIfNaN(item?.['ttl']) }, optionNames);
     return ttl && ttl <= ttlMax ? ttl : undefined;
   };
   return {

@@ -1,6 +1,6 @@
 /** A factory for the jobs that applications pass to a handler in their unit tests. */
 import { compare } from '@quorate/client';
-import { checkDelay, type OptionTable, parseStrictOptions } from '@quorate/client/internal';
+import { checkDelay, type OptionTable, parseOptions } from '@quorate/client/internal';
 import type { ActiveJob } from '@quorate/recipes/queue';
 
 /** The members of a {@link MockJob} that a test can set. */
@@ -47,7 +47,7 @@ const memberNames: OptionTable<MockJobMembers<unknown>> = {
  * ```
  */
 export function mockJob<Data>(members: MockJobMembers<Data>): MockJob<Data> {
-  const given = parseStrictOptions('mockJob', members, memberNames);
+  const given = parseOptions('mockJob', members, memberNames);
   const { data, id = 'test-job', attempt = 1, token = 1, signal = new AbortController().signal } = given;
   const job = {
     id,

@@ -67,7 +67,7 @@ export class StandbyFleet {
     machine: string,
     options: { readonly onMove?: (move: StandbyMove) => void } & Limits = {},
   ): Promise<readonly StandbyMove[]> {
-    const { onMove, ...limits } = parseOptions('a call', options, callNames, undefined, { onMove: true });
+    const { onMove, ...limits } = parseOptions('drain', options, { ...callNames, onMove: 'callback' });
     const own = await this.#groupsOf(machine, limits);
     return within(this.#space, limits, async (signal) => {
       const isActive = ({ view }: CurrentGroup): boolean => view.slotHeldBy(machine) !== undefined;

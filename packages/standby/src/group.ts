@@ -1,6 +1,6 @@
 /** `StandbyGroup`: active/standby failover for a function. */
 import type { Space } from '@quorate/client';
-import { callListener, errorText, normalizeOptions, warn } from '@quorate/client/internal';
+import { callListener, errorText, parseOptions, warn } from '@quorate/client/internal';
 import type { ActiveRole, HeldRole } from './held-role.ts';
 import { StandbyMember } from './member.ts';
 import { parseMemberOptions, type StandbyMemberEvents, type StandbyMemberOptions } from './member-options.ts';
@@ -32,7 +32,7 @@ export class StandbyGroup {
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<Result> {
     if (typeof body !== 'function') return Promise.reject(new TypeError('run() requires a function'));
-    const result = this.#run(body, normalizeOptions(options, { signal: 'signal' }).signal);
+    const result = this.#run(body, parseOptions('run', options, { signal: 'signal' }).signal);
     // It rejects only when the application asks it to stop, which is not an unhandled error.
     result.catch(() => undefined);
     return result;

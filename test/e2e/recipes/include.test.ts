@@ -103,7 +103,7 @@ function testHandle(connect: (defer: Defer) => Promise<Handle>): void {
   test('one job included twice is rejected without a write', async () => {
     const db = handle.namespace('twice/');
     const prepared = new Queue<number>(db, 'jobs').prepare(1);
-    const adding = atomically(db, ({ include }) => [prepared, prepared].forEach(include));
+    const adding = atomically(db, ({ include }) => [prepared, prepared].forEach((part) => void include(part)));
     const message = expect.stringContaining('include each operation, and each job id, only once');
     await expect(adding).rejects.toMatchObject({ code: 'duplicateKey', message });
     expect(await db.text.count('')).toBe(0);

@@ -1,13 +1,11 @@
 /** How recipes treat their callers: async context, argument ownership, and use as callbacks. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { promisify } from 'node:util';
-import { Client, compare, open, type ValueSpace } from 'quorate';
+import { Client, open, type ValueSpace } from 'quorate';
 import { Cache } from 'quorate/cache';
-import { SessionStore as ExpressStore } from 'quorate/express-session';
 import { SessionStore } from 'quorate/fastify-session';
-import { type Job, type JobHandler, Queue } from 'quorate/queue';
-import { RateLimiter } from 'quorate/rate-limiter';
-import { type Run, schedule } from 'quorate/scheduler';
+import { type Job, Queue } from 'quorate/queue';
+import { schedule } from 'quorate/scheduler';
 import { quorateDriver } from 'quorate/unstorage';
 import { afterAll, describe, expect, test } from 'vitest';
 import { runModule } from '../../support/cli/kvctl.ts';
@@ -21,7 +19,6 @@ afterAll(async () => {
 
 const soon = { timeout: 30_000 };
 const cookie = { expires: null };
-const userOf = ({ user }: { user: string }): string => user;
 const spaces: [string, ValueSpace][] = [
   ['an embedded member', member.namespace('embedded/')],
   ['a client', client.namespace('remote/')],
@@ -93,37 +90,6 @@ describe.each(spaces)('on %s', (_, db) => {
   });
 });
 
-test.each([
-  ['an array', ['ada']],
-  ['a set', new Set(['ada'])],
-  ['a map', new Map([[{ timeoutMs: 'not options' }, 'ada']])],
-])(
-  'methods can be passed to forEach of %s',
-  async (name, ids: { forEach: (each: (id: string) => void, self: object) => void }) => {
-    const db = member.namespace(`${name}/`);
-    const cache = new Cache(db, 'users', { ttl: 60 });
-    const queue = new Queue(db, 'mails');
-    const limiter = new RateLimiter(db, 'logins', { points: 1, duration: 60 });
-    const [fastify, express] = [
-      new SessionStore(db, { userOf }),
-      new ExpressStore(db.namespace('express/'), { userOf }),
-    ];
-    const login = { cookie, user: 'ada' };
-    await Promise.all([cache.set('ada', 1), queue.add(1, { id: 'ada' }), limiter.consume('ada')]);
-    await promisify(fastify.set).call(fastify, 'a', login);
-    await promisify(express.set).call(express, 'a', login as never);
-    ids.forEach(cache.delete, cache);
-    ids.forEach(queue.retry, queue);
-    ids.forEach(queue.remove, queue);
-    ids.forEach(limiter.reset, limiter);
-    ids.forEach(fastify.endSessionsOf, fastify);
-    ids.forEach(express.endSessionsOf, express);
-    const remaining = async () => [...(await db.text.map(''))].filter(([, value]) => value !== 'ended');
-    await expect.poll(remaining, soon).toEqual([]);
-    cache.close();
-  },
-);
-
 test('a ttl that was meant as milliseconds causes one warning', async () => {
   // Warnings are emitted once per process, so this needs a new one.
   const { stderr } = await runModule(`
@@ -147,15 +113,4 @@ test('a ttl that was meant as milliseconds causes one warning', async () => {
   `);
   const suggestions = ['ttl: 60', 'ttl: 1800', 'ttl: 5', 'ttl: 30', 'ttl: 15', 'duration: 900'];
   expect(stderr.match(/(?<=did you mean )\w+: \d+/g)).toEqual(suggestions);
-});
-
-test('the types accept collection callbacks, and hand-written jobs and runs of every release', async () => {
-  const queue = new Queue<string>(member, 'types');
-  expect(await Promise.all(['a'].map(queue.remove, queue))).toEqual([false]);
-  const base = { attempt: 1, token: 1, signal: AbortSignal.abort(), isOwner: () => compare.version('k', '=', 0) };
-  const job: Job<string> = { ...base, id: '1', data: 'ada', finishOps: () => [] };
-  const run: Run = { ...base, dueAt: new Date(0) };
-  const poll: JobHandler<string> = (one) => one.snooze(1_000);
-  const finish = (one: Run): unknown[] => [...one.finishOps()];
-  expect([poll({ ...job, snooze: String }), finish({ ...run, finishOps: () => [] })]).toEqual(['1000', []]);
 });

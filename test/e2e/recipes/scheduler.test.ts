@@ -142,10 +142,8 @@ test('keeps the last outcome and the last error for every process', async () => 
   expect(await report.lastOutcome()).toMatchObject({ dueMs: runs[4]!.dueAt.getTime() });
 });
 
-test('warns of an expression that never fires', async () => {
-  const warning = once(process, 'warning');
-  await begin([], { cron: '0 0 30 2 *' }).close();
-  expect(await warning).toMatchObject([{ message: expect.stringContaining('schedule report will never run') }]);
+test('rejects an expression that never fires', () => {
+  expect(() => begin([], { cron: '0 0 30 2 *' })).toThrow('schedule report would never run');
 });
 
 test('rejects invalid options', () => {

@@ -161,6 +161,7 @@ const administration: Functions = {
 const handles: Functions = {
   'new Client': { required: { endpoints: ['a:1'] }, prepare: () => (o) => new Client(o).acceptsLargeResponses },
   'new Client, inherited options': {
+    conflicting: ['responseBytesMax', 'keepaliveTimeMs', 'keepaliveTimeoutMs'],
     prepare:
       ({ cluster: { clock, network } }) =>
       (o) => {
@@ -175,10 +176,13 @@ const handles: Functions = {
   }),
   open: opening((o) => o, { inMemory: true }),
   'open, tuning': opening((tuning) => ({ inMemory: true, tuning })),
-  'open, periodic compaction': opening((autoCompaction) => ({ inMemory: true, tuning: { autoCompaction } }), {
-    mode: 'periodic',
-    periodMs: 1_000,
-  }),
+  'open, periodic compaction': {
+    ...opening((autoCompaction) => ({ inMemory: true, tuning: { autoCompaction } }), {
+      mode: 'periodic',
+      periodMs: 1_000,
+    }),
+    conflicting: ['revisions'],
+  },
   'open, cluster': opening((cluster) => ({ inMemory: true, cluster }), {
     join: ['127.0.0.1:1'],
     listenPeerUrls: ['http://127.0.0.1:2'],

@@ -14,6 +14,8 @@ export interface World {
 export interface PublicFunction {
   /** Valid options, if the function needs any. */
   readonly required?: object;
+  /** Numeric options that cannot be combined with the others of this call. */
+  readonly conflicting?: readonly string[];
   /** True if a callback returns the options, so that they are read after the call. */
   readonly isFromCallback?: boolean;
   /** Returns the call, whose synchronous part passes the options to the function under test. */

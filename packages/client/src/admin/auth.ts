@@ -23,7 +23,7 @@ import { invoke, type ResponseWithHeader } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import type { Bytes } from '../common/bytes.ts';
-import { parseStrictOptions } from '../common/check-options.ts';
+import { parseOptions } from '../common/check-options.ts';
 import { type KeyRange, keyRange, numberOf, rangeNames } from '../kv/ranges.ts';
 
 const { methods } = services.auth;
@@ -148,7 +148,7 @@ export class Auth {
     range: KeyRange = {},
     call?: CallOptions,
   ): Promise<ResponseWithHeader<AuthRoleGrantPermissionResponse>> {
-    const keys = keyRange(key, parseStrictOptions('roleGrantPermission', range, rangeNames));
+    const keys = keyRange(key, parseOptions('roleGrantPermission', range, rangeNames));
     const perm = { permType: numberOf('access', access, PermissionType), rangeEnd: noEnd, ...keys };
     return invoke(this.#caller, methods.roleGrantPermission, { name, perm }, call);
   }
@@ -160,7 +160,7 @@ export class Auth {
     range: KeyRange = {},
     call?: CallOptions,
   ): Promise<ResponseWithHeader<AuthRoleRevokePermissionResponse>> {
-    const keys = keyRange(key, parseStrictOptions('roleRevokePermission', range, rangeNames));
+    const keys = keyRange(key, parseOptions('roleRevokePermission', range, rangeNames));
     return invoke(this.#caller, methods.roleRevokePermission, { role, ...keys }, call);
   }
 }

@@ -18,7 +18,7 @@ import {
   type SnapshotResponse,
   type StatusResponse,
 } from '@quorate/proto';
-import { type CallOptions, parseCallOptions, parseLenientCallOptions } from '../calls/call-options.ts';
+import { type CallOptions, parseCallOptions } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
 import { type Id, idOf, requestOf } from '../common/check-options.ts';
 import { closeWhenDropped } from '../common/dropped-iterators.ts';
@@ -130,7 +130,7 @@ export class Maintenance {
   }
 
   #callTo(endpoint: string | undefined, call: CallOptions | undefined): CallOptions {
-    return { ...parseLenientCallOptions(call), endpoint: endpoint ?? this.#onlyEndpoint() };
+    return { ...parseCallOptions(call), endpoint: endpoint ?? this.#onlyEndpoint() };
   }
 
   #onlyEndpoint(): string {

@@ -26,11 +26,11 @@ export interface CallOptions {
 }
 
 export const callNames: OptionTable<CallOptions> = {
-  timeoutMs: 'limit',
+  timeoutMs: 'number',
   signal: 'signal',
   retry: ['safe', 'always', 'never'],
-  endpoint: true,
-  requireLeader: true,
+  endpoint: 'string',
+  requireLeader: 'flag',
 };
 
 const callOptionNames = Object.keys(callNames) as (keyof CallOptions)[];
@@ -40,22 +40,13 @@ export function parseCallOptions(call: CallOptions = noOptions): CallOptions {
   return parseOptions('a call', call, callNames);
 }
 
-/**
- * Like {@link parseCallOptions}, but ignores an argument that is not an object, such as the index in
- * `ids.map(lease.keepAliveOnce, lease)`.
- */
-export function parseLenientCallOptions(call: CallOptions | undefined): CallOptions {
-  return typeof call === 'object' ? parseCallOptions(call) : noOptions;
-}
-
 /** Like `parseOptions`, for an operation whose options may include those of its call. */
 export function parseOperation<Options extends object>(
   what: string,
-  options: Options | undefined,
-  known: Readonly<Record<string, unknown>>,
-  elsewhere?: Readonly<Record<string, unknown>>,
+  options: Options,
+  known: OptionTable<Options>,
 ): Options {
-  return parseOptions(what, options === undefined ? (noOptions as Options) : options, known, elsewhere, callNames);
+  return parseOptions(what, options, { ...known, ...callNames });
 }
 
 /**
@@ -68,5 +59,5 @@ export function resolveCallOptions(options: object, call: CallOptions | undefine
   const names = callOptionNames.filter((name) => name in options);
   if (names.length === 0) return call ?? undefined;
   const found = names.map((name) => [name, (options as CallOptions)[name]]);
-  return { ...Object.fromEntries(found), ...parseLenientCallOptions(call) };
+  return { ...Object.fromEntries(found), ...parseCallOptions(call) };
 }

@@ -139,7 +139,7 @@ test('rejects incomplete credentials and the auth option', () => {
   const cluster = new Guarded();
   const unset: string | undefined = undefined;
   expect(() => cluster.as({ username: 'ann', password: unset! })).toThrow('password is undefined');
-  expect(() => cluster.as({ auth: ann } as object)).toThrow('Client has no option "auth"; it has endpoints,');
+  expect(() => cluster.as({ auth: ann } as object)).toThrow('Client has no option "auth"; use username and password');
 });
 
 test('limits logins when new tokens are rejected immediately', async () => {

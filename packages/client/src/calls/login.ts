@@ -60,12 +60,10 @@ export class Identity {
   ) {
     this.#isEmbedded = isEmbedded;
     this.#clock = clock;
-    // Like etcd's client, ignore a user name without a password.
-    const hasPassword = username !== '' && password !== '' && token === undefined;
     // Keep the password in a Buffer, whose contents do not appear in heap snapshots that users may
     // share.
     const secret = Buffer.from(password);
-    if (hasPassword) this.#logIn = (limits) => authenticate(username, secret.toString(), limits);
+    if (username !== '') this.#logIn = (limits) => authenticate(username, secret.toString(), limits);
     else this.#credentials = token === undefined ? anonymous : { token };
   }
 

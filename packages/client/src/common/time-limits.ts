@@ -12,9 +12,7 @@ export interface Limits {
   readonly signal?: AbortSignal | undefined;
 }
 
-export const limitNames: OptionTable<Limits> = { timeoutMs: 'limit', signal: 'signal' };
-/** The limits of a shutdown, where a timeout of 0 is useful: it stops without waiting. */
-export const shutdownLimitNames: OptionTable<Limits> = { ...limitNames, timeoutMs: 'number' };
+export const limitNames: OptionTable<Limits> = { timeoutMs: 'number', signal: 'signal' };
 
 /**
  * Default timeout of operations that retry their writes but must fail without a quorum. It exceeds

@@ -9,9 +9,9 @@ import {
   RangeRequestSortOrder,
   RangeRequestSortTarget,
 } from '@quorate/proto';
-import { callNames, parseOperation } from '../calls/call-options.ts';
+import { callNames } from '../calls/call-options.ts';
 import { type Bytes, copyByteFields, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
-import { idOf, noOptions, type OptionTable, parseOptions, rejectCondition, toInt64 } from '../common/check-options.ts';
+import { idOf, noOptions, type OptionTable, parseOptions, toInt64 } from '../common/check-options.ts';
 
 /** Extends a key to a range. Set at most one of these options. */
 export interface KeyRange {
@@ -75,37 +75,33 @@ export interface DeleteOptions extends KeyRange {
 }
 
 /** Builds a range request. */
-export function rangeRequest(key: Bytes, options?: GetOptions): RangeRequest {
-  return parsedRangeRequest(key, parseGetOptions(options));
+export function rangeRequest(key: Bytes, options: GetOptions = noOptions): RangeRequest {
+  return parsedRangeRequest(key, copyByteFields(parseOptions('get', options, getNames)));
 }
 
 /** Builds a put request. */
-export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutRequest {
-  return parsedPutRequest(key, value, parsePutOptions(options));
+export function putRequest(key: Bytes, value: Bytes, options: PutOptions = noOptions): PutRequest {
+  return parsedPutRequest(key, value, parseOptions('put', options, putNames));
 }
 
 /** Builds a delete request. */
-export function deleteRequest(key: Bytes, options?: DeleteOptions): DeleteRangeRequest {
-  return parsedDeleteRequest(key, parseDeleteOptions(options));
+export function deleteRequest(key: Bytes, options: DeleteOptions = noOptions): DeleteRangeRequest {
+  return parsedDeleteRequest(key, copyByteFields(parseOptions('delete', options, deleteNames)));
 }
 
-export function parseGetOptions(options: GetOptions | undefined): GetOptions {
-  return copyByteFields(parseOperation('get', options, getNames, operationNames));
+/** Parses the options of `kv.get`, which may include those of its call. */
+export function parseGetOptions(options: GetOptions = noOptions): GetOptions {
+  return copyByteFields(parseOptions('get', options, getCallNames));
 }
 
-/** Parses the options of a put. The caller handles those in `passedOn`. */
-export function parsePutOptions<Options extends PutOptions>(
-  options: Options = noOptions as Options,
-  passedOn: Readonly<Record<string, unknown>> = callNames,
-): Options {
-  // A write must never lose its condition, so this option gets more than a warning.
-  rejectCondition('put', options);
-  return parseOptions('put', options, putNames, operationNames, passedOn);
+/** Parses the options of `kv.put`, which may include those of its call. */
+export function parsePutOptions(options: PutOptions = noOptions): PutOptions {
+  return parseOptions('put', options, putCallNames);
 }
 
+/** Parses the options of `kv.delete`, which may include those of its call. */
 export function parseDeleteOptions(options: DeleteOptions = noOptions): DeleteOptions {
-  rejectCondition('delete', options);
-  return copyByteFields(parseOperation('delete', options, deleteNames, operationNames));
+  return copyByteFields(parseOptions('delete', options, deleteCallNames));
 }
 
 /** Like {@link rangeRequest}, for parsed options. */
@@ -143,12 +139,12 @@ export function parsedDeleteRequest(key: Bytes, options: DeleteOptions): DeleteR
 }
 
 export const rangeNames: OptionTable<KeyRange> = { prefix: 'flag', fromKey: 'flag', end: true };
-const deleteNames: OptionTable<DeleteOptions> = { ...rangeNames, prevKv: true };
+const deleteNames: OptionTable<DeleteOptions> = { ...rangeNames, prevKv: 'flag' };
 const putNames: OptionTable<PutOptions> = {
   lease: true,
-  prevKv: true,
-  ignoreValue: true,
-  ignoreLease: true,
+  prevKv: 'flag',
+  ignoreValue: 'flag',
+  ignoreLease: 'flag',
 };
 const getNames: OptionTable<GetOptions> = {
   ...rangeNames,
@@ -156,23 +152,17 @@ const getNames: OptionTable<GetOptions> = {
   revision: 'number',
   sortBy: true,
   order: true,
-  serializable: true,
-  keysOnly: true,
-  countOnly: true,
+  serializable: 'flag',
+  keysOnly: 'flag',
+  countOnly: 'flag',
   minModRevision: 'number',
   maxModRevision: 'number',
   minCreateRevision: 'number',
   maxCreateRevision: 'number',
 };
-/**
- * Options that change the meaning of an operation. Operations that do not support one reject it
- * instead of ignoring it.
- */
-export const operationNames: OptionTable<GetOptions & PutOptions & { readonly ttl: number }> = {
-  ...getNames,
-  ...putNames,
-  ttl: true,
-};
+const getCallNames = { ...getNames, ...callNames };
+const putCallNames = { ...putNames, ...callNames };
+const deleteCallNames = { ...deleteNames, ...callNames };
 
 /** Returns the numeric value of an enum name. Throws TypeError for an unknown name. */
 export function numberOf<Word extends string>(
@@ -190,6 +180,8 @@ export function keyRange(
   key: Bytes,
   { prefix, fromKey, end }: { [Name in keyof KeyRange]: KeyRange[Name] | undefined },
 ): { key: Buffer; rangeEnd?: Buffer } {
+  if (Number(prefix === true) + Number(fromKey === true) + Number(end !== undefined) > 1)
+    throw new TypeError('prefix, fromKey and end are mutually exclusive');
   const start = toBuffer(key);
   if (prefix === true || fromKey === true) {
     if (start.length === 0) return { key: zeroKey, rangeEnd: zeroKey };

@@ -10,6 +10,7 @@ import type * as GrpcJs from '@grpc/grpc-js';
 import type { ChannelOptions, Client, CallOptions as GrpcCallOptions, Metadata, ServiceError } from '@grpc/grpc-js';
 import { Status, type StatusCode } from '@quorate/proto';
 import { clientTrust, perTrustPeriod } from '@quorate/rpc/client';
+import { parseOptions } from '../common/check-options.ts';
 import { deadlineError, dialTimeout, endedByMember, RpcError } from '../common/errors.ts';
 import { systemEnvironment } from '../common/system.ts';
 import type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
@@ -19,11 +20,11 @@ import { GrpcConnections } from './grpc-connections.ts';
 import { LazyChannel } from './lazy-channel.ts';
 import { type ProxyAddress, proxyOf } from './proxy.ts';
 import { ReadAhead } from './read-ahead.ts';
-import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
+import { type GrpcOptions, isSecure, settingsOf, type TransportSettings, transportNames } from './transport-options.ts';
 
 /** Returns a transport based on @grpc/grpc-js, for the client's `transport` option. */
 export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
-  const settings = settingsOf(options);
+  const settings = settingsOf(parseOptions('grpcTransport', options, transportNames));
   return (endpoint, seeksMember) => new LazyChannel(() => grpcChannel(endpoint, settings, seeksMember));
 }
 

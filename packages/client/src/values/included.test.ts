@@ -231,12 +231,6 @@ describe('misuse', () => {
     expect(cluster.state).toEqual({});
   });
 
-  test('include can be the callback of forEach', async () => {
-    const { cluster, client } = setup();
-    await atomically(client, ({ include }) => [{ ops: [put] }, { compare: undefined }].forEach(include));
-    expect(cluster.state).toEqual({ raw: '2' });
-  });
-
   test('a read-only transaction throws TypeError', async () => {
     const reading = atomically(setup().client, ({ include }) => include({ compare: [] }), { readOnly: true });
     await expect(reading).rejects.toThrow(/readOnly has no commit/);

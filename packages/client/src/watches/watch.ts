@@ -4,7 +4,7 @@ import type { WatchEvent } from '../calls/api.ts';
 import { type Bytes, copyBytes } from '../common/bytes.ts';
 import { type OptionTable, parseOptions } from '../common/check-options.ts';
 import type { AsyncReader } from '../common/mailbox.ts';
-import { type KeyRange, keyRange, operationNames, rangeNames } from '../kv/ranges.ts';
+import { type KeyRange, keyRange, rangeNames } from '../kv/ranges.ts';
 
 /** The range and options of a watch. */
 export interface WatchOptions extends KeyRange {
@@ -90,9 +90,7 @@ export interface Watcher extends AsyncReader<WatchUpdate> {
 
 /** Parses the options of a watch. Throws TypeError for an invalid one. */
 export function parseWatchOptions(given: WatchOptions): WatchOptions {
-  const options = parseOptions('watch', given, watchNames, operationNames);
-  if (typeof (options.shouldResume ?? Boolean) !== 'function') throw new TypeError('shouldResume must be a function');
-  return options;
+  return parseOptions('watch', given, watchNames);
 }
 
 /** Builds the create request from parsed options, without its start revision. */
@@ -114,13 +112,13 @@ export function watchRequest(key: Bytes, options: WatchOptions, fragmentByDefaul
 const watchNames: OptionTable<WatchOptions> = {
   ...rangeNames,
   startRevision: 'number',
-  prevKv: true,
-  noPut: true,
-  noDelete: true,
-  progressNotify: true,
-  createdNotify: true,
-  requireLeader: true,
-  fragment: true,
+  prevKv: 'flag',
+  noPut: 'flag',
+  noDelete: 'flag',
+  progressNotify: 'flag',
+  createdNotify: 'flag',
+  requireLeader: 'flag',
+  fragment: 'flag',
   shouldResume: 'callback',
   bufferBytesMax: 'number',
   signal: 'signal',

@@ -1,7 +1,7 @@
 /** Implements `shared: true`: compares the processes' options and starts the owner's replica. */
 import nodeProcess from 'node:process';
 import type { Replica } from '@quorate/fleet';
-import { type DurableOptions, knownOptions, memberConfigOf, type OpenOptions, optionPaths } from '../options.ts';
+import { type DurableOptions, memberConfigOf, type OpenOptions } from '../options.ts';
 import { DirectoryOwner } from './directory-owner.ts';
 import type { ReplicaContext } from './platform.ts';
 import type { Settings } from './shared-protocol.ts';
@@ -10,8 +10,6 @@ import { startReplica } from './start-replica.ts';
 
 /** A process that differs in these could not run the member, or would lock the others out. */
 const requiredSettings = ['name', 'cluster', 'the user id'];
-/** An owner of an older version also reports its unknown options. */
-const comparedSettings = [...requiredSettings, ...optionPaths];
 const secretSettings = ['cluster.token'];
 
 /** Becomes the owner of the directory, or attaches to the process that is. */
@@ -29,7 +27,7 @@ export async function startShared(
     (storage) => (stop, isLeaving, isTakeover) => start({ ...context, storage, stop, isLeaving, isTakeover }),
   );
   const reporting = { logger, notices, broken, onFatal };
-  const comparison = { settings, comparedSettings, requiredSettings, secretSettings };
+  const comparison = { settings, requiredSettings, secretSettings };
   return SharedReplica.start({ ...reporting, ...comparison, clock: platform.clock, directory }, stop);
 }
 
@@ -47,9 +45,8 @@ export function startOwner(options: OpenOptions, settings: Settings, context: Re
   });
 }
 
-/** Lists the known options that configure the member rather than one handle. */
-export function settingsOf(given: DurableOptions): Settings {
-  const options = knownOptions(given);
+/** Lists the options that configure the member rather than one handle. */
+export function settingsOf(options: DurableOptions): Settings {
   const { dataDir, shared, inMemory, signal, timeoutMs, logger, meter, onFatal, cluster, tuning, ...member } = options;
   const nested = (prefix: string, values: object = {}): [string, unknown][] =>
     Object.entries(values).map(([name, value]) => [`${prefix}.${name}`, value]);

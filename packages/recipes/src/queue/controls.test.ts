@@ -115,7 +115,7 @@ describe('cancel', () => {
     worker.pause();
     await queue.add('ready', { id: 'ready' });
     await queue.add('delayed', { id: 'delayed', delayMs: 1_000 });
-    const results = await Promise.all(['ready', 'delayed', 'dead', 'none'].map(queue.cancel, queue));
+    const results = await Promise.all(['ready', 'delayed', 'dead', 'none'].map((id) => queue.cancel(id)));
     expect([results, jobKeys()]).toEqual([[true, true, false, false], ['dead/dead']]);
   });
 

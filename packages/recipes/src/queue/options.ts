@@ -1,6 +1,6 @@
 /** Validates the arguments of queues and workers. */
 import { inspect } from 'node:util';
-import { checkDelay, type OptionTable, parseStrictOptions } from '@quorate/client/internal';
+import { checkDelay, type OptionTable, parseOptions } from '@quorate/client/internal';
 import type { QueueOptions, WorkOptions } from './job.ts';
 import { type JobState, jobStates, priorityMax } from './keys.ts';
 import type { JobOptions } from './stored-job.ts';
@@ -29,9 +29,9 @@ const workNames: OptionTable<WorkOptions<unknown>> = {
   ttl: 'number',
   attemptTimeoutMs: 'number',
   waitForTimedOutHandlers: 'flag',
-  onCompleted: true,
-  onFailed: true,
-  onProblem: true,
+  onCompleted: 'callback',
+  onFailed: 'callback',
+  onProblem: 'callback',
 };
 
 /** Throws RangeError for a value that is out of range. */
@@ -51,7 +51,7 @@ export function checkJobOptions(options: JobOptions): void {
 
 /** Throws TypeError or RangeError for an unknown or invalid option. */
 export function parseQueueOptions(given: QueueOptions): QueueOptions {
-  const options = parseStrictOptions('new Queue(db, name, options)', given, queueNames);
+  const options = parseOptions('new Queue(db, name, options)', given, queueNames);
   for (const name of ['keepDeadMs', 'keepCompletedMs'] as const) checkDuration(name, options[name] ?? 0);
   for (const name of ['keepDeadCount', 'keepCompletedCount'] as const) {
     const count = options[name] ?? 0;
@@ -59,20 +59,17 @@ export function parseQueueOptions(given: QueueOptions): QueueOptions {
       throw new RangeError(`${name} must be an integer of 0 or more, not ${inspect(count)}`);
   }
   if (options.defaultJobOptions === undefined) return options;
-  const defaultJobOptions = parseStrictOptions('defaultJobOptions', options.defaultJobOptions, defaultNames);
+  const defaultJobOptions = parseOptions('defaultJobOptions', options.defaultJobOptions, defaultNames);
   checkJobOptions(defaultJobOptions);
   return { ...options, defaultJobOptions };
 }
 
 /** Throws TypeError or RangeError for an unknown or invalid option. */
 export function parseWorkOptions<Data>(given: WorkOptions<Data>): WorkOptions<Data> {
-  const options = parseStrictOptions('work', given, workNames);
-  const { concurrency = 1, onCompleted, onFailed, onProblem } = options;
+  const options = parseOptions('work', given, workNames);
+  const { concurrency = 1 } = options;
   if (!(concurrency >= 1)) throw new RangeError(`concurrency must be 1 or more, not ${inspect(concurrency)}`);
   checkAttemptTimeout(options);
-  checkFunction('onCompleted', onCompleted);
-  checkFunction('onFailed', onFailed);
-  checkFunction('onProblem', onProblem);
   return options;
 }
 
@@ -81,27 +78,15 @@ export function checkDuration(name: string, value: number): void {
   throw new RangeError(`${name} must be a number of milliseconds, not ${inspect(value)}`);
 }
 
-/** Accepts a missing value. */
-export function checkFunction(name: string, value: unknown): void {
-  if (typeof value === 'function' || value === undefined) return;
-  throw new TypeError(`${name} must be a function, not ${inspect(value)}`);
-}
-
 export function checkState(state: JobState): void {
   if (jobStates.includes(state)) return;
   const hint = (state as string) === 'completed' ? '; use queue.history for completed jobs' : '';
   throw new TypeError(`state must be one of ${jobStates.join(', ')}, not ${inspect(state)}${hint}`);
 }
 
-/** Accepts strings, numbers, and objects with their own `toString`. */
-export function isJobId(id: unknown): boolean {
-  if (typeof id === 'string' || typeof id === 'bigint' || Number.isFinite(id)) return true;
-  return typeof id === 'object' && id?.toString !== undefined && id.toString !== Object.prototype.toString;
-}
-
-/** Returns the id as a string. */
-export function toJobId(id: unknown): string {
-  if (isJobId(id)) return String(id);
+/** Returns the id. Throws TypeError unless it is a string. */
+export function checkJobId(id: unknown): string {
+  if (typeof id === 'string') return id;
   throw new TypeError(`id must be a string, not ${inspect(id, { depth: 0 })}`);
 }
 

@@ -1,7 +1,5 @@
 import { MiniCluster } from '@quorate/client/testing';
-import { expect, expectTypeOf, test } from 'vitest';
-import type { SessionStore as ExpressStore } from '../express-session.ts';
-import type { SessionStore as FastifyStore } from '../fastify-session.ts';
+import { expect, test } from 'vitest';
 import { SessionRecords, type SessionStoreOptions } from './session-records.ts';
 
 function setUp(options?: SessionStoreOptions) {
@@ -114,12 +112,6 @@ test('endSessionsOf returns no session in the response of a write', async () => 
   };
   expect(await sessions.endSessionsOf('ada')).toBe(1);
   expect(responses.map((response) => response.includes('ada'))).toEqual([false]);
-});
-
-test('the last overload of endSessionsOf, which generic wrappers use, accepts both call forms', () => {
-  type Calls = [string] | [string, { timeoutMs: number }] | [string, number];
-  expectTypeOf<Calls>().toExtend<Parameters<ExpressStore['endSessionsOf']>>();
-  expectTypeOf<Calls>().toExtend<Parameters<FastifyStore['endSessionsOf']>>();
 });
 
 test('a request in flight cannot undo endSessionsOf', async () => {

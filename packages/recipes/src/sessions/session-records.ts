@@ -34,7 +34,6 @@ import {
   type OptionTable,
   pagesOf,
   parseOptions,
-  parseStrictOptions,
   putMany,
   readValue,
   spanOf,
@@ -118,7 +117,7 @@ export class SessionRecords {
 
   constructor(db: ValueSpace, options: SessionStoreOptions = {}) {
     checkSpace('a session store', db);
-    const { ttl = ttlDefault, userOf, ...call } = parseStrictOptions('a session store', options, optionNames);
+    const { ttl = ttlDefault, userOf, ...call } = parseOptions('a session store', options, optionNames);
     checkTtl(ttl);
     warnOfMilliseconds('a session store', ttl);
     if (userOf !== undefined && typeof userOf !== 'function')

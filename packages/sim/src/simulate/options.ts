@@ -1,7 +1,7 @@
 /** The options of `simulate`, and their validation. */
 import { inspect } from 'node:util';
 import type { Client } from '@quorate/client';
-import { type OptionTable, parseStrictOptions } from '@quorate/client/internal';
+import { type OptionTable, parseOptions } from '@quorate/client/internal';
 import type { Quorate } from '@quorate/quorate/internal';
 
 /** A kind of fault. Those that start with `process` or `connection` hit spawned processes. */
@@ -179,7 +179,7 @@ const optionNames: OptionTable<AnyOptions> = {
 
 /** Throws TypeError or RangeError for an invalid option. */
 export function settingsOf(given: AnyOptions, faultKinds: readonly FaultKind[]): Settings {
-  const options = parseStrictOptions('simulate', given, optionNames);
+  const options = parseOptions('simulate', given, optionNames);
   const ignore = (): void => {};
   const { embedded = false, members = embedded ? 1 : 3 } = options;
   const { seed = 1, seeds = options.seed === undefined ? 50 : 1, faults = faultKinds } = options;
