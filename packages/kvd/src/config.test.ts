@@ -82,6 +82,10 @@ describe('settings', () => {
     expect(() => config('--host-whitelist=auto,kv.example:2379')).toThrow(/whitelist.*"kv.example:2379" is not a host/);
   });
 
+  test('selects the gRPC server', () => {
+    expect(config('--rpc-transport=grpc-js').rpcTransport).toBe('grpc-js');
+  });
+
   test('maps every member flag to its config field', () => {
     const { member, ...rest } = config(
       ...['--name', 'm', '--data-dir', '/d', '--wal-dir', '/w', '--initial-cluster-token', 't'],
@@ -92,10 +96,10 @@ describe('settings', () => {
       ...['--backend-batch-interval', '16ms', '--backend-batch-limit', '17', '--compaction-batch-limit', '18'],
       ...['--compaction-sleep-interval', '19ms', '--warning-apply-duration', '20ms', '--metrics', 'extensive'],
       ...['--listen-client-urls', 'http://127.0.0.1:1', '--advertise-client-urls', 'http://c:1'],
-      ...['--listen-peer-urls', 'http://127.0.0.1:2', '--initial-advertise-peer-urls', 'http://p:1'],
-      ...['--listen-metrics-urls', 'http://127.0.0.1:3', '--max-concurrent-streams', '21'],
+      ...['--listen-peer-urls', 'https://127.0.0.1:2', '--initial-advertise-peer-urls', 'http://p:1'],
+      ...['--listen-metrics-urls', 'https://127.0.0.1:3', '--max-concurrent-streams', '21'],
       ...['--grpc-keepalive-min-time', '22s', '--grpc-keepalive-interval', '23s', '--grpc-keepalive-timeout', '24s'],
-      ...['--initial-cluster-state', 'existing', '--wal-segment-bytes', '65537', '--rpc-transport', 'grpc-js'],
+      ...['--initial-cluster-state', 'existing', '--wal-segment-bytes', '65537'],
       ...[
         '--enable-grpc-gateway=false',
         '--dashboard',
@@ -163,9 +167,9 @@ describe('settings', () => {
       walDir: '/w',
       advertisePeerUrls: ['http://p:1'],
       listenClientUrls: [{ scheme: 'http', text: 'http://127.0.0.1:1', host: '127.0.0.1', port: 1 }],
-      listenPeerUrls: [{ scheme: 'http', text: 'http://127.0.0.1:2', host: '127.0.0.1', port: 2 }],
-      listenMetricsUrls: [{ scheme: 'http', text: 'http://127.0.0.1:3', host: '127.0.0.1', port: 3 }],
-      rpcTransport: 'grpc-js',
+      listenPeerUrls: [{ scheme: 'https', text: 'https://127.0.0.1:2', host: '127.0.0.1', port: 2 }],
+      listenMetricsUrls: [{ scheme: 'https', text: 'https://127.0.0.1:3', host: '127.0.0.1', port: 3 }],
+      rpcTransport: 'h2',
       maxConcurrentStreams: 21,
       keepalive: { minTimeMs: 22_000, intervalMs: 23_000, timeoutMs: 24_000 },
       hasCallTimes: true,

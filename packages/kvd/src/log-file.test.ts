@@ -14,7 +14,9 @@ beforeEach(() => {
 afterEach(() => rmSync(directory, { recursive: true }));
 
 function rotationFrom(json: string, flag = '--enable-log-rotation'): Rotation | undefined {
-  return logConfigOf(parseCommand([flag, `--log-rotation-config-json=${json}`], {}) as ParsedFlags).rotation;
+  return logConfigOf(
+    parseCommand([flag, '--log-outputs=kvd.log', `--log-rotation-config-json=${json}`], {}) as ParsedFlags,
+  ).rotation;
 }
 
 function open(json: string, now: Date): LogFile {

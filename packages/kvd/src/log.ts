@@ -7,7 +7,7 @@ import { nodeClock } from '@quorate/runtime';
 import type { LogConfig } from './config.ts';
 import { logLevels } from './flags/flag-table.ts';
 import { FlagError } from './flags/parse.ts';
-import { isStandardStream, LogFile, type LogFileOptions } from './log-file.ts';
+import { LogFile, type LogFileOptions } from './log-file.ts';
 import type { LogSink } from './log-sink.ts';
 
 /**
@@ -34,9 +34,6 @@ export function openLog(config: LogConfig, isStderrTorn?: () => boolean): Logger
     },
   };
   const logger = logTo(all, config);
-  if (config.rotation !== undefined && config.outputs.every(isStandardStream)) {
-    logger.warn('--enable-log-rotation has no effect without a file in --log-outputs');
-  }
   for (const sink of sinks) void sink.cleanUp();
   return logger;
 }

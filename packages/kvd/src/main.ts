@@ -18,6 +18,7 @@ import { bannerText } from './banner.ts';
 import { daemonConfigOf, logConfigOf } from './config.ts';
 import { ConfigError } from './config-error.ts';
 import { Daemon, type DaemonOptions } from './daemon.ts';
+import { checkDefaultDataDir } from './default-data-dir.ts';
 import { FlagError, type ParsedFlags, parseCommand } from './flags/parse.ts';
 import { helpText, usageLine, versionText } from './flags/usage.ts';
 import { openLog } from './log.ts';
@@ -62,9 +63,6 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
   process.on('uncaughtException', onFatal);
   process.on('unhandledRejection', onFatal);
   for (const { level, message, facts } of flags.notes) logger[level](message, facts);
-  if (flags.given.has('logRotationConfigJson') && !flags.values.enableLogRotation) {
-    logger.warn('--log-rotation-config-json has no effect without --enable-log-rotation');
-  }
   logger.info('starting kvd', { version: ownVersion, etcd: etcdVersion, node: process.version, pid: process.pid });
   // Log the cause after shutdown, so that it is the last line of the log.
   const exitWithError = async (message: string, error: Error): Promise<never> => {
@@ -92,6 +90,7 @@ function makeDaemon(
   options: Pick<DaemonOptions, 'logger' | 'onRejected' | 'onFatal'>,
 ): Daemon {
   const config = daemonConfigOf(flags);
+  if (flags.values.dataDir === '') checkDefaultDataDir(config.member.name, config.dataDir);
   const crash = armCrashPoints(environment['KVD_CRASH_AT']);
   return new Daemon(config, { ...options, crash, resolveHost, resolveSrv: (name) => new HostNames().srvRecords(name) });
 }

@@ -10,7 +10,7 @@ import type { DaemonConfig } from './config.ts';
 import type { PortTls } from './tls-config.ts';
 
 /**
- * Returns the TLS settings for client and metrics ports, and warns about those that have no effect.
+ * Returns the TLS settings for client and metrics ports, and warns about plain URLs beside them.
  * Throws TlsError.
  */
 export function clientPortTls(
@@ -24,7 +24,7 @@ export function clientPortTls(
     const { scheme, text } = url;
     if (isSecure(url)) continue;
     if (tls.certFile !== '')
-      logger.warn('ignoring certificates: the scheme of the URL does not use TLS', { url: text, scheme });
+      logger.warn('serving clients without encryption: the scheme of the URL does not use TLS', { url: text, scheme });
     if (tls.clientCertAuth)
       logger.warn('accepting clients without a certificate: the scheme of the URL does not use TLS', {
         url: text,

@@ -1,7 +1,17 @@
 /** Tests the kvd process: startup errors, configuration and shutdown. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -133,6 +143,15 @@ describe('a failed startup', () => {
     const crash = await run(['--data-dir', join(directory, 'data')], { KVD_CRASH_AT: 'nonsense' });
     expect(crash).toMatchObject({ code: 1 });
     expect(crash.stderr).toContain('unknown crash point');
+  });
+
+  test("exits with 1 instead of serving an empty store beside etcd's default directory", async () => {
+    const [clientPort = 0, peerPort = 0] = await freePorts(2);
+    const name = join(directory, 'm1');
+    mkdirSync(`${name}.etcd/member`, { recursive: true });
+    const refused = await run(['--name', name, ...urls(clientPort, peerPort)]);
+    expect(refused).toMatchObject({ code: 1, stderr: expect.stringContaining('m1.etcd contains etcd data') });
+    expect(readdirSync(directory)).toEqual(['m1.etcd']);
   });
 
   test('names a client port that is in use, and leaves the directory unchanged', async () => {
@@ -280,9 +299,9 @@ describe('a running kvd', () => {
     };
     const file = join(directory, 'kvd.json');
     writeFileSync(file, JSON.stringify(settings));
-    const ended = runCommand(process.execPath, [kvdProgram, '--config-file', file, '--name', 'ignored'], {
-      env: { KVD_DATA_DIR: join(directory, 'ignored') },
-    });
+    const refused = await run(['--config-file', file], { KVD_DATA_DIR: join(directory, 'other') });
+    expect(refused).toMatchObject({ code: 1, stderr: expect.stringContaining('KVD_DATA_DIR conflicts with data-dir') });
+    const ended = runCommand(process.execPath, [kvdProgram, '--config-file', file]);
     await waitFor('health', 30_000, async () => {
       const response = await fetch(`${client}/health`).catch(() => undefined);
       return response?.ok === true ? true : undefined;
@@ -291,9 +310,9 @@ describe('a running kvd', () => {
     process.kill(pid, 'SIGTERM');
     expect(await ended).toMatchObject({ code: 0, stdout: '', stderr: '' });
     const log = readFileSync(logFile, 'utf8');
-    expect(log).toMatch(/^\S+Z\twarn\tother command line flags are ignored with a config file\t/m);
+    expect(log).toMatch(/^\S+Z\tinfo\tloading the configuration from a file\t/m);
     expect(log).toMatch(/^\S+Z\tinfo\tready to serve client requests$/m);
-    expect(existsSync(join(directory, 'ignored'))).toBe(false);
+    expect(existsSync(join(directory, 'other'))).toBe(false);
   });
 
   test('opens no debugger on SIGUSR1', async () => {

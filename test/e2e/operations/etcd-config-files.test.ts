@@ -22,7 +22,7 @@ afterEach(async () => {
 
 /** Starts a member, and resolves with its client port once `log` says that it is ready. */
 async function start(settings: string, log = (): string => stderr): Promise<number> {
-  const [client, peer] = (await freePorts(2)) as [number, number];
+  const [client, secure, peer] = (await freePorts(3)) as [number, number, number];
   const { cert, key } = ca.issue('member');
   const tls = `{ cert-file: ${cert}, key-file: ${key}, trusted-ca-file: ${ca.cert}, client-cert-auth: true }`;
   const file = join(ca.directory, 'etcd.conf');
@@ -33,7 +33,7 @@ data-dir: ${join(ca.directory, 'data')}
 initial-cluster: one=https://127.0.0.1:${peer}
 initial-advertise-peer-urls: https://127.0.0.1:${peer}
 listen-peer-urls: https://127.0.0.1:${peer}
-listen-client-urls: http://127.0.0.1:${client}
+listen-client-urls: http://127.0.0.1:${client},https://127.0.0.1:${secure}
 advertise-client-urls: http://127.0.0.1:${client}
 client-transport-security: ${tls}
 peer-transport-security: ${tls}

@@ -41,10 +41,11 @@ export const authFlags = {
       'Security',
       'bcrypt cost for hashing new passwords, from 4 to 31. Each increment doubles the time.',
     ),
-    // As in etcd, an out-of-range cost falls back to the default.
     parse: (text: string): number => {
-      const cost = parseUint(text);
-      return cost >= bcryptCosts.min && cost <= bcryptCosts.max ? cost : bcryptCosts.default;
+      // Generated configurations use 0 for an unset value.
+      const cost = parseUint(text) || bcryptCosts.default;
+      if (cost >= bcryptCosts.min && cost <= bcryptCosts.max) return cost;
+      throw new FlagValueError(`must be from ${bcryptCosts.min} to ${bcryptCosts.max}`);
     },
   },
 };

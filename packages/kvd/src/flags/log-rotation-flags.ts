@@ -1,6 +1,6 @@
 /** Converts `--enable-log-rotation` and `--log-rotation-config-json`, which has etcd's format. */
-import type { Rotation } from '../log-file.ts';
-import type { FlagValues } from './flag-table.ts';
+import { isStandardStream, type Rotation } from '../log-file.ts';
+import type { ParsedFlags } from './parse.ts';
 import { FlagError } from './settings.ts';
 
 const defaults = { maxsize: 100, maxage: 0, maxbackups: 0, localtime: false, compress: false };
@@ -9,8 +9,16 @@ const defaults = { maxsize: 100, maxage: 0, maxbackups: 0, localtime: false, com
  * Returns the rotation settings, or undefined if rotation is off. As in etcd, the JSON is parsed
  * only if rotation is on. Throws FlagError.
  */
-export function rotationOf({ enableLogRotation, logRotationConfigJson }: FlagValues): Rotation | undefined {
+export function rotationOf({ values, given }: ParsedFlags): Rotation | undefined {
+  const { enableLogRotation, logRotationConfigJson, logOutputs } = values;
+  // An explicit `false` turns rotation off on purpose.
+  if (logRotationConfigJson !== '' && !given.has('enableLogRotation')) {
+    throw new FlagError('--log-rotation-config-json requires --enable-log-rotation', false);
+  }
   if (!enableLogRotation) return undefined;
+  if (logOutputs.every(isStandardStream)) {
+    throw new FlagError('--enable-log-rotation requires a file in --log-outputs', false);
+  }
   const { maxsize, maxage, maxbackups, localtime, compress } = parseSettings(logRotationConfigJson || '{}');
   return {
     sizeBytesMax: (maxsize || defaults.maxsize) * 1024 * 1024,

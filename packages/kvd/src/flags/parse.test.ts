@@ -195,6 +195,7 @@ describe('the command line', () => {
     ['--discovery-token=x', 'invalid value "x" for flag -discovery-token: not supported: '],
     ['--auth-token=opaque', "for flag -auth-token: must be 'simple' or 'jwt,…'"],
     ['--auth-token=jwt,sign-metod=RS256', 'for flag -auth-token: invalid auth options: sign-metod=RS256'],
+    ['--bcrypt-cost=32', 'for flag -bcrypt-cost: must be from 4 to 31'],
     ['--constructor=1', 'flag provided but not defined: -constructor'],
     [
       '--auto-compaction-retension=1h',
@@ -237,7 +238,11 @@ test('reports errors in flags, environment variables and the config file togethe
   ]);
   expect(both.isUsage).toBe(true);
   const withFile = errorOf(['--config-file=/nope', ...args], { KVD_MAX_TXN_OPS: 'y' });
-  expect(withFile.message.split('\n')).toEqual([...ofArgs, 'open /nope: no such file or directory']);
+  expect(withFile.message.split('\n')).toEqual([
+    ...ofArgs,
+    'invalid value "y" for KVD_MAX_TXN_OPS: parse error; must be digits only',
+    'open /nope: no such file or directory',
+  ]);
 });
 
 describe('the environment', () => {
@@ -267,11 +272,30 @@ describe('the environment', () => {
     );
   });
 
-  test('warns about unknown variables, but not about known ones that are not flags', () => {
-    const { notes } = member([], { KVD_NONSENSE: '1', KVD_CRASH_AT: 'walBeforeAppend' });
-    expect(notes).toEqual([
-      { level: 'warn', message: 'unrecognized environment variable', facts: { name: 'KVD_NONSENSE' } },
+  test('rejects unknown variables without showing their values', () => {
+    const environment = { KVD_TRUSTED_CA: '/ca', KVD_PORT: '2379', KVD_UNSET: '', KVD_CRASH_AT: 'walBeforeAppend' };
+    expect(errorOf([], environment).message.split('\n')).toEqual([
+      'unknown environment variable KVD_PORT; unset it, or see kvd --help',
+      'unknown environment variable KVD_TRUSTED_CA; unset it, or see kvd --help',
     ]);
+    expect(errorOf([], { KVD_DATADIR: '/d' }).message).toContain('KVD_DATADIR; did you mean KVD_DATA_DIR?');
+  });
+
+  test.each(['KVD', 'KVD_CLIENT', 'KVD_1'])('accepts what Kubernetes and Docker generate for %s', (service) => {
+    const generated = Object.entries({
+      SERVICE_HOST: '10.0.0.1',
+      SERVICE_PORT: '2379',
+      SERVICE_PORT_CLIENT_TLS: '2379',
+      PORT: 'tcp://10.0.0.1:2379',
+      PORT_2379_TCP: 'tcp://10.0.0.1:2379',
+      PORT_2379_TCP_ADDR: '10.0.0.1',
+      PORT_2379_TCP_PORT: '2379',
+      PORT_2379_TCP_PORT_END: '2380',
+      PORT_2379_TCP_PROTO: 'tcp',
+      ENV_KVD_DATA_DIR: '/var/lib/kvd',
+    }).map(([name, value]) => [`${service}_${name}`, value]);
+    const { given, notes } = member([], { ...Object.fromEntries(generated), KVD_1_NAME: '/app/kvd_1' });
+    expect([[...given], notes]).toEqual([[], []]);
   });
 });
 
@@ -323,12 +347,10 @@ describe('ETCD_ environment variables', () => {
     expect(notes.map(({ facts }) => facts['name'])).toEqual(['ETCD_NAMES']);
   });
 
-  test('uses ETCD_CONFIG_FILE only if nothing else is set', () => {
+  test('falls back to ETCD_CONFIG_FILE', () => {
     const environment = { ETCD_CONFIG_FILE: '/nope' };
-    expect(errorOf([], environment).message).toBe('open /nope: no such file or directory');
-    expect(member(['--name=a'], environment).notes.map(({ message }) => message)).toEqual([
-      'ignoring ETCD_CONFIG_FILE because flags or KVD_ variables are set',
-    ]);
+    expect(errorOf(['--name=a'], environment).message).toBe('open /nope: no such file or directory');
+    expect(errorOf([], { ...environment, KVD_CONFIG_FILE: '/own' }).message).toContain('open /own:');
   });
 });
 
@@ -406,7 +428,7 @@ peer-transport-security:
   allowed-cn: m
   skip-client-san-verification: yes
 ---
-name: another
+# nothing more
 `;
 
   test.each([
@@ -436,9 +458,14 @@ name: another
     });
   });
 
-  test('uses the defaults if the file is empty', () => {
-    const { values, notes } = member(['--config-file', file('# nothing\n')]);
-    expect([values.name, notes.at(-1)?.message]).toEqual(['default', 'the config file is empty']);
+  test.each([
+    ['', ':1: the file has no settings'],
+    ['---\n# nothing\n', ':1: the file has no settings'],
+    ['name: a\n---\nclient-cert-auth: true\n', ':2: a second YAML document starts here'],
+    ['---\n# nothing\n---\nname: a\n', ':3: a second YAML document starts here'],
+    ['name: a\n---\n---\n}', ':2: a second YAML document starts here'],
+  ])('needs exactly one document: %j', (content, message) => {
+    expect(errorOf(['--config-file', file(content)]).message).toContain(message);
   });
 
   test('reports every error with its line number', () => {
@@ -475,7 +502,7 @@ data-dir: {}
       /:1: unexpected comma after the value$/,
     );
     const latin1 = errorOf(['--config-file', file(Buffer.from('name: é', 'latin1'))]).message;
-    expect(latin1).toContain('must be saved as UTF-8');
+    expect(latin1).toContain('the text is not valid UTF-8; save it as UTF-8');
   });
 
   test.each([
@@ -512,11 +539,31 @@ peer-transport-security:
     );
   });
 
-  test('overrides all flags and environment variables, and warns about it', () => {
+  test('rejects the flags and variables that it would override', () => {
     const path = file({ name: 'f' });
-    const { values, notes } = member(['--config-file', path, '--data-dir', '/d'], { KVD_QUOTA_BACKEND_BYTES: '7' });
-    expect(values).toMatchObject({ name: 'f', dataDir: '', quotaBackendBytes: 0 });
-    expect(notes.map(({ message }) => message)).toContain('other command line flags are ignored with a config file');
+    const environment = { KVD_NAME: 'g', ETCD_CLIENT_CERT_AUTH: 'true', KVD_CONFIG_FILE: '/other' };
+    const { message } = errorOf(['--config-file', path, '--data-dir', '/d'], environment);
+    expect(message.replaceAll(path, 'FILE').split('\n')).toEqual([
+      expect.stringContaining('"KVD_CONFIG_FILE" is shadowed'),
+      '--data-dir has no effect with a config file: set data-dir in FILE, or remove the flag',
+      'KVD_NAME conflicts with name at FILE:1: use the same value, or set the variable to an empty string',
+      'ETCD_CLIENT_CERT_AUTH has no effect with a config file: set client-cert-auth in FILE, or set the variable to an empty string',
+    ]);
+  });
+
+  test('accepts flags and variables that agree with it, and replaces other ETCD_ variables', () => {
+    const path = file({ name: 'f', 'client-cert-auth': true, 'scrub-interval': '60m' });
+    const { values, notes } = member(['--config-file', path, '--name=f', '--logger=zap', '--pre-vote'], {
+      KVD_SCRUB_INTERVAL: '1h',
+      KVD_DATA_DIR: '',
+      ETCD_DATA_DIR: '/d',
+      ETCD_DEBUG: 'true',
+      ETCD_CLIENT_CERT_AUTH: 'false',
+    });
+    expect(values).toMatchObject({ name: 'f', dataDir: '', clientCertAuth: true });
+    expect(notes.map(({ facts }) => facts)).toContainEqual({
+      variables: 'ETCD_DATA_DIR ETCD_CLIENT_CERT_AUTH ETCD_DEBUG',
+    });
   });
 
   test('reads the config file path from the environment', () => {

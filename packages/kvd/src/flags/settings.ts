@@ -34,6 +34,10 @@ export class FlagErrors {
     this.#isUsage ||= isUsage;
   }
 
+  get count(): number {
+    return this.#messages.length;
+  }
+
   /** Throws FlagError if any error was recorded. */
   check(): void {
     if (this.#messages.length > 0) throw new FlagError(this.#messages.join('\n'), this.#isUsage);
@@ -78,8 +82,8 @@ export interface RawSetting {
   /** Name of a known flag. */
   readonly name: string;
   readonly value: string;
-  /** The setting in the syntax of its source. */
-  readonly written: string;
+  /** The name in the syntax of its source, such as `--data-dir` or `KVD_DATA_DIR`. */
+  readonly label: string;
   /** Builds the error message for an invalid value. */
   readonly errorFor: (reason: string) => string;
   readonly isUsage?: boolean;
@@ -91,6 +95,8 @@ export class Settings {
   readonly texts: Map<keyof FlagValues, string> = new Map();
   /** File and line of each setting that came from a config file. */
   readonly locations: Map<keyof FlagValues, string> = new Map();
+  /** The name of each setting in the syntax of its source. */
+  readonly labels: Map<keyof FlagValues, string> = new Map();
   readonly flagErrors: FlagErrors;
   readonly #notes: Note[] = [];
   /** Ignored settings, in the syntax of their source. */
@@ -104,7 +110,7 @@ export class Settings {
    * Validates and stores a setting, and returns whether it takes effect. An invalid value is
    * recorded as an error.
    */
-  take({ name, value, written, errorFor, isUsage = false, location }: RawSetting): boolean {
+  take({ name, value, label, errorFor, isUsage = false, location }: RawSetting): boolean {
     const field = fieldOfName.get(name);
     try {
       if (field === undefined) checkIgnoredFlag(name, value);
@@ -121,13 +127,20 @@ export class Settings {
       return false;
     }
     if (field === undefined) {
-      this.#ignored.push(name.endsWith('password') ? written.replace(/=.*/s, '=***') : written);
+      this.#ignored.push(`${label}=${name.endsWith('password') ? '***' : value}`);
       return false;
     }
     if (name in oldNames) this.note('warn', 'deprecated flag name', { name, use: flagName(field) });
     this.texts.set(field, value);
+    this.labels.set(field, label);
     if (location !== undefined) this.locations.set(field, location);
     return true;
+  }
+
+  /** Returns the parsed value of a setting, or its default. */
+  parsedValue(field: keyof FlagValues): unknown {
+    const { parse, default: text } = specOf(field);
+    return parse(this.texts.get(field) ?? text);
   }
 
   note(level: Note['level'], message: string, facts: Note['facts']): void {
