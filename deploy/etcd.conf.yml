@@ -1,5 +1,5 @@
 # The config file of member m1 in docs/deploy.md, once it runs under kvd.service.
-# The keys are etcd's, so its files work too. With a config file, flags and environment variables are ignored.
+# The keys are etcd's, so its files work too. The file holds all settings: flags and KVD_ variables must agree with it.
 name: m1
 data-dir: /var/lib/kvd
 
