@@ -27,6 +27,11 @@ function errorOf(...args: string[]): string {
 }
 
 describe('settings', () => {
+  test('trusts the peer network only on request, also without a peer secret', () => {
+    expect(config().trustsPeerNetwork).toBe(false);
+    expect(config('--peer-secret-required=false')).toMatchObject({ trustsPeerNetwork: true, peerSecret: undefined });
+  });
+
   test('defaults to a single member on localhost', () => {
     expect(config()).toMatchObject({
       dataDir: 'default.kvd',

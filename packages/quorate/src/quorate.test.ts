@@ -311,6 +311,7 @@ test.each([
   ],
   [{ inMemory: true, cluster: { member: {} } }, 'cluster has no option "member"; it is called members'],
   [{ inMemory: true, cluster: { members: {}, peerSecretFile: '' } }, 'peerSecretFile must name a file'],
+  [{ inMemory: true, cluster: { members: {}, peerSecretRequired: true } }, 'peerSecretRequired needs peerSecretFile'],
   [{ inMemory: true, logger: { info: () => {} } }, 'logger has no method debug'],
   [
     { name: 'a', dataDir: 'a', members: { a: 'http://127.0.0.1:1' } },
