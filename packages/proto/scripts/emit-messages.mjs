@@ -270,18 +270,24 @@ function emitRead(field, context) {
   if (field.packed) {
     return [
       `        case ${tagOf(field, false)}:`,
+      '          r.countItem();',
       `          ${x}.push(r.${read});`,
       '          break;',
       `        case ${tagOf(field)}: {`,
       '          const last = r.delimited();',
-      `          while (r.pos < last) ${x}.push(r.${read});`,
+      '          while (r.pos < last) {',
+      '            r.countItem();',
+      `            ${x}.push(r.${read});`,
+      '          }',
       '          r.checkEnd(last);',
       '          break;',
       '        }',
     ];
   }
-  const assign = field.repeated ? `          ${x}.push(r.${read});` : `          ${x} = r.${read};`;
-  return [`        case ${tagOf(field)}:`, assign, ...clear, '          break;'];
+  const assign = field.repeated
+    ? ['          r.countItem();', `          ${x}.push(r.${read});`]
+    : [`          ${x} = r.${read};`];
+  return [`        case ${tagOf(field)}:`, ...assign, ...clear, '          break;'];
 }
 
 function doc(comment, indent) {

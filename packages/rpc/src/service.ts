@@ -4,7 +4,7 @@
  * must call exactly one Reply method exactly once, synchronously or later.
  */
 import type { Socket } from 'node:net';
-import type { Codec } from '@quorate/proto';
+import type { Codec, RequestCodec } from '@quorate/proto';
 import type { ResponseMemory } from './budget/call-memory.ts';
 
 /**
@@ -130,7 +130,7 @@ export type MethodKind = ServiceMethod['kind'];
 interface MethodOf<Kind extends string, Handler> {
   readonly kind: Kind;
   readonly path: string;
-  readonly request: Codec<unknown>;
+  readonly request: RequestCodec<unknown>;
   readonly response: Codec<unknown>;
   readonly handler: Handler;
 }

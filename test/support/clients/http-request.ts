@@ -3,7 +3,7 @@ import { type IncomingHttpHeaders, request } from 'node:http';
 
 export interface HttpRequest {
   readonly path: string;
-  readonly body?: string;
+  readonly body?: string | Buffer;
   /** Defaults to POST. */
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;

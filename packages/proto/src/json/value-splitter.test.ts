@@ -4,7 +4,7 @@ import { ValueSplitter } from './value-splitter.ts';
 
 function split(chunks: readonly Buffer[]): string[] {
   const values: string[] = [];
-  const splitter = new ValueSplitter((text) => values.push(text));
+  const splitter = new ValueSplitter((value) => values.push(String(value)));
   for (const chunk of chunks) splitter.push(chunk);
   splitter.end();
   return values;
@@ -26,7 +26,7 @@ test('finds values regardless of chunk boundaries', () => {
 
 test('emits non-object input immediately, and an incomplete value at the end of the stream', () => {
   const values: string[] = [];
-  const splitter = new ValueSplitter((text) => values.push(text));
+  const splitter = new ValueSplitter((value) => values.push(String(value)));
   splitter.push(Buffer.from('{} hello'));
   expect(values).toEqual(['{}', 'hello']);
   splitter.push(Buffer.from('{"a":'));

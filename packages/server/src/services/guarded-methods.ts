@@ -3,14 +3,14 @@
  */
 
 import { type Clock, silentMeter } from '@quorate/base';
-import { kvService } from '@quorate/proto';
+import { boundedCodec, kvService } from '@quorate/proto';
 import { type InstrumentOptions, instrument, LeaderMonitor, learnerGuard, type ServiceMethod } from '@quorate/rpc';
 import { identifiedWrites, sessionMethods } from './identified-writes.ts';
 import type { MemberServices } from './services.ts';
 
 /** The state of a member that the guards read. */
 export interface GuardedMember extends Pick<MemberServices, 'access' | 'sessions'> {
-  readonly config: { readonly electionMs: number };
+  readonly config: { readonly electionMs: number; readonly maxTxnOps: number };
   readonly leadership: { readonly leaderlessSinceMs: number | undefined };
   readonly isLearner: boolean;
   fail(error: unknown): void;
@@ -26,14 +26,15 @@ export interface GuardedMethods {
 
 /**
  * Instruments `methods` with metrics and the standard guards, and adds the methods of exactly-once
- * writes. `guards` adds the caller's own.
+ * writes. `guards` adds the caller's own. Every transport decodes with the codecs of the result,
+ * which bound the memory of a request.
  */
 export function guardedMethods(
   member: GuardedMember,
   methods: readonly ServiceMethod[],
   { clock, guards, ...options }: Omit<InstrumentOptions, 'keepers' | 'onFatal'> & { readonly clock: Clock },
 ): GuardedMethods {
-  const { electionMs } = member.config;
+  const { electionMs, maxTxnOps } = member.config;
   const leaderlessSinceMs = (): number | undefined => member.leadership.leaderlessSinceMs;
   const monitor = new LeaderMonitor({ clock, electionMs, leaderlessSinceMs });
   monitor.start();
@@ -49,9 +50,10 @@ export function guardedMethods(
   // The gRPC metrics list only etcd's methods.
   const unmetered = { meter: silentMeter, onFatal, guards: [learner, monitor.guard], keepers: [] };
   const range = guarded.find(({ path }) => path === kvService.methods.range.path);
+  const all = [...guarded, ...identifiedWrites(guarded), ...instrument(sessionMethods(member), unmetered)];
   return {
     countCached: (readCount) => range?.stats.countCached(readCount),
-    methods: [...guarded, ...identifiedWrites(guarded), ...instrument(sessionMethods(member), unmetered)],
+    methods: all.map((method) => ({ ...method, request: boundedCodec(method.request, maxTxnOps) })),
     stop: () => monitor.stop(),
   };
 }

@@ -18,7 +18,7 @@ export interface Exchange {
   /** The calls of the request's connection. */
   readonly group: CallGroup;
   /** Reads the body of a call that takes a single request. */
-  readonly readText: (request: HttpRequest, context: CallContext) => Promise<string>;
+  readonly readJson: (request: HttpRequest, context: CallContext) => Promise<Buffer>;
 }
 
 /** What Node.js buffers of a request that is not being read. */
@@ -28,15 +28,15 @@ export abstract class HttpCall extends ServedCall {
   protected readonly request: HttpRequest;
   protected readonly response: HttpResponse;
   protected readonly context: CallContext;
-  readonly #readText: Exchange['readText'];
+  readonly #readJson: Exchange['readJson'];
 
   /** Throws StatusError if the request headers are invalid. */
-  constructor({ method, request, response, group, readText }: Exchange, context: CallContext) {
+  constructor({ method, request, response, group, readJson }: Exchange, context: CallContext) {
     super(group, method, metadataOf(request.headers), timeoutOf(request.headers));
     this.request = request;
     this.response = response;
     this.context = context;
-    this.#readText = readText;
+    this.#readJson = readJson;
     response.on('close', () => this.close());
     // The 'close' event follows and handles cleanup.
     response.on('error', () => {});
@@ -61,8 +61,8 @@ export abstract class HttpCall extends ServedCall {
     const bytesMax = jsonBytesMax(this.context);
     const declaredBytes = Math.min(Number(this.request.headers['content-length']) >>> 0 || bytesMax, bytesMax);
     this.admit(declaredBytes, Math.min(declaredBytes, unreadBytesMax), () => {
-      this.#readText(this.request, this.context).then(
-        (text) => this.guard(() => this.#receive(text)),
+      this.#readJson(this.request, this.context).then(
+        (json) => this.guard(() => this.#receive(json)),
         // Reading also fails if the client disconnects, which is not an error of the member.
         (error: unknown) => (error instanceof StatusError ? this.abort(error) : this.evict()),
       );
@@ -83,9 +83,9 @@ export abstract class HttpCall extends ServedCall {
     this.close();
   }
 
-  #receive(text: string): void {
-    this.reserved?.acceptRequest(text.length);
-    this.run(requestMessage(this.method, text, this.context));
+  #receive(json: Buffer): void {
+    this.reserved?.acceptRequest(json.length);
+    this.run(requestMessage(this.method, json, this.context));
   }
 }
 

@@ -19,7 +19,7 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
   /** Whether `send` returned false and the handler is waiting for a drain. */
   #isFull = false;
   /** Queued JSON requests, which are parsed on delivery. */
-  readonly #requests = new RequestQueue<string>(() => this.isOver);
+  readonly #requests = new RequestQueue<Buffer>(() => this.isOver);
 
   // ---- responses
 
@@ -79,7 +79,7 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
       return;
     }
     this.run(this);
-    const splitter = new ValueSplitter((text) => this.#requests.push(text));
+    const splitter = new ValueSplitter((json) => this.#requests.push(json));
     this.request.on('data', (chunk: Buffer) => {
       if (this.isOver) return;
       splitter.push(chunk);
@@ -92,7 +92,7 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
   }
 
   onMessage(fn: (request: unknown) => void): void {
-    this.#requests.onMessage((text) => this.guard(() => fn(requestMessage(this.method, text, this.context))));
+    this.#requests.onMessage((json) => this.guard(() => fn(requestMessage(this.method, json, this.context))));
   }
 
   onEnd(fn: () => void): void {

@@ -1,0 +1,48 @@
+/** Every way to reach a member has the same bound on the messages in a request. */
+import { RequestOp, TxnRequest } from '@quorate/proto';
+import { expect, onTestFinished, test } from 'vitest';
+import { Client, op, open } from '../index.ts';
+import { handleKinds, openHandle } from '../testing/handles.ts';
+
+/** Returns nested empty transactions, with `widths` operations at each level. */
+function tree([width = 0, ...rest]: readonly number[]): RequestOp[] {
+  if (width === 0) return [];
+  return Array(width).fill(RequestOp.create({ requestTxn: TxnRequest.create({ success: tree(rest) }) }));
+}
+
+test.for(handleKinds)('%s rejects a transaction of too many messages, but not the writes around it', async (kind) => {
+  const { db, dispose } = await openHandle(kind);
+  onTestFinished(dispose);
+  // The widths of its levels add up to less than `maxTxnOps`.
+  const tooMany = { success: [op.put('rejected', ''), ...tree([25, 25, 25, 7])] };
+  const outcomes = await Promise.allSettled([db.text.put('a', ''), db.kv.txn(tooMany), db.text.put('b', '')]);
+  expect(outcomes).toMatchObject([
+    { status: 'fulfilled' },
+    { reason: { code: 'tooManyOps' } },
+    { status: 'fulfilled' },
+  ]);
+  expect([...(await db.text.map('')).keys()]).toEqual(['a', 'b']);
+});
+
+test('a member that allows 20,000 operations accepts that many puts, by gRPC and JSON', async () => {
+  const ports = { listenClientUrls: ['http://127.0.0.1:0'], enableGrpcGateway: true };
+  const db = await open({ inMemory: true, tuning: { maxTxnOps: 20_000 }, ...ports });
+  onTestFinished(() => db.close());
+  const endpoint = `http://127.0.0.1:${db.clientPorts[0]}`;
+  const client = new Client({ endpoints: [endpoint] });
+  onTestFinished(() => client.close());
+  const post = async (body: string): Promise<[number, unknown]> => {
+    const response = await fetch(`${endpoint}/v3/kv/txn`, { method: 'POST', body });
+    return [response.status, await response.json()];
+  };
+  const numbers = [...Array(20_000).keys()];
+  await client.kv.txn({ success: numbers.map((i) => op.put(`grpc/${i}`, '')) });
+  const success = numbers.map((i) => ({ request_put: { key: btoa(`json/${i}`) } }));
+  expect(await post(JSON.stringify({ success }))).toMatchObject([200, { succeeded: true }]);
+  expect([await db.text.count('grpc/'), await db.text.count('json/')]).toEqual([20_000, 20_000]);
+  // The body is incomplete, so only the bound can report this error.
+  expect(await post(`{"compare":[${'{},'.repeat(400_002)}`)).toMatchObject([
+    400,
+    { code: 3, message: 'etcdserver: too many operations in txn request' },
+  ]);
+});
