@@ -32,6 +32,14 @@ export interface NewConnection {
 /** Opens a socket that has its own handshake, and passes the bytes that follow it to `onData`. */
 export type Connector = (onData: (chunk: Buffer) => void) => Socket;
 
+/** An HTTP CONNECT proxy. */
+export interface ProxyAddress {
+  readonly host: string;
+  readonly port: number;
+  /** `user:password`, if the proxy requires authentication. */
+  readonly credentials: string | undefined;
+}
+
 export interface ConnectOptions {
   /** Hostname, IP address or Unix socket path. */
   readonly host: string;
@@ -41,6 +49,8 @@ export interface ConnectOptions {
   readonly arrangeAddresses?: ArrangeAddresses | undefined;
   /** Opens the socket. The host and port then only appear in messages. */
   readonly connector?: Connector | undefined;
+  /** Tunnels the connection. Only the proxy's host is then looked up. */
+  readonly proxy?: ProxyAddress | undefined;
   /** Local address to bind to. By default, the operating system chooses one. */
   readonly localAddress?: string | undefined;
   /** Enables TLS. The default is plaintext. */

@@ -5,6 +5,7 @@ export type {
   CallListener,
   ConnectOptions,
   Connector,
+  ProxyAddress,
   RpcCall,
   RpcCallOptions,
   RpcConnection,

@@ -9,7 +9,7 @@ import { checkServerIdentity, createSecureContext } from 'node:tls';
 import type * as GrpcJs from '@grpc/grpc-js';
 import type { ChannelOptions, Client, CallOptions as GrpcCallOptions, Metadata, ServiceError } from '@grpc/grpc-js';
 import { Status, type StatusCode } from '@quorate/proto';
-import { clientTrust, perTrustPeriod } from '@quorate/rpc/client';
+import { clientTrust, type ProxyAddress, perTrustPeriod } from '@quorate/rpc/client';
 import { parseOptions } from '../common/check-options.ts';
 import { deadlineError, dialTimeout, endedByMember, RpcError } from '../common/errors.ts';
 import { systemEnvironment } from '../common/system.ts';
@@ -18,7 +18,7 @@ import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { GrpcConnections } from './grpc-connections.ts';
 import { LazyChannel } from './lazy-channel.ts';
-import { type ProxyAddress, proxyOf } from './proxy.ts';
+import { proxyOf } from './proxy.ts';
 import { ReadAhead } from './read-ahead.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings, transportNames } from './transport-options.ts';
 

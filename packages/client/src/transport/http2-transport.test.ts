@@ -1,14 +1,18 @@
 import { Resolver } from 'node:dns/promises';
 import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { createServer, type TLSSocket } from 'node:tls';
+import { issueCa } from '@quorate/rpc/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Client } from '../client.ts';
 import { ca, serverCert, serverKey } from '../testing/certificates.ts';
 import { startRangeServer } from '../testing/grpc-server.ts';
 import { parseEndpoint } from './endpoint.ts';
 import { http2Channel } from './http2-transport.ts';
-import { settingsOf } from './transport-options.ts';
+import { settingsOf, type TlsOptions } from './transport-options.ts';
 
 test('rejects TLS renegotiation by the member', async () => {
   const server = createServer({ cert: serverCert, key: serverKey, maxVersion: 'TLSv1.2', ALPNProtocols: ['h2'] });
@@ -28,6 +32,44 @@ test('rejects TLS renegotiation by the member', async () => {
   await connecting;
   channel.close();
   server.close();
+});
+
+/** Resolves with the cipher of a client's handshake, or with undefined if the client rejects the certificate. */
+async function cipherWith(env: Record<string, string>, tls: TlsOptions): Promise<string | undefined> {
+  const server = createServer({ cert: serverCert, key: serverKey, maxVersion: 'TLSv1.2', ALPNProtocols: ['h2'] });
+  let cipher: string | undefined;
+  server.on('secureConnection', (socket) =>
+    socket
+      .on('error', () => {})
+      .once('data', () => {
+        cipher = socket.getCipher().name;
+        socket.destroy();
+      }),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
+  const endpoint = parseEndpoint(`https://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const channel = http2Channel(endpoint, settingsOf({ tls: { serverName: 'localhost', ...tls } }));
+  vi.unstubAllEnvs();
+  await channel.connect(30_000, undefined);
+  channel.close();
+  server.close();
+  return cipher;
+}
+
+test('trusts the CAs of GRPC_DEFAULT_SSL_ROOTS_FILE_PATH, unless `tls.ca` is set', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'roots-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const env = { GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: join(directory, 'roots.pem') };
+  writeFileSync(env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH, ca);
+  expect(await cipherWith(env, {})).toBeDefined();
+  expect(await cipherWith(env, { ca: issueCa().pem })).toBeUndefined();
+  expect(await cipherWith({ GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: '' }, {})).toBeUndefined();
+});
+
+test('offers only the ciphers of GRPC_SSL_CIPHER_SUITES', async () => {
+  const cipher = 'ECDHE-ECDSA-CHACHA20-POLY1305';
+  expect(await cipherWith({ GRPC_SSL_CIPHER_SUITES: cipher }, { ca })).toBe(cipher);
 });
 
 // Only Linux resolves names without the system, and has more than one loopback address.

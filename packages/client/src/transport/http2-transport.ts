@@ -1,4 +1,5 @@
 /** Configures channels of the built-in HTTP/2 transport, including TLS and error messages. */
+import { readFileSync } from 'node:fs';
 import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
 import {
@@ -9,17 +10,18 @@ import {
   h2Limits,
   type SecureOptions,
 } from '@quorate/rpc/client';
-import { systemClock } from '../common/system.ts';
+import { systemClock, systemEnvironment } from '../common/system.ts';
 import { arrangeAddresses } from './address-order.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
+import { proxyOf } from './proxy.ts';
 import { isSecure, type TlsOptions, type TransportSettings } from './transport-options.ts';
 
 /** A connection attempt fails after this long. Calls time out earlier. */
 const connectTimeoutMs = 20_000;
 
-/** Creates a channel. Throws if the certificates are invalid. */
+/** Creates a channel. Throws if the certificates or the proxy's URL are invalid. */
 export function http2Channel(
   endpoint: Endpoint,
   settings: TransportSettings,
@@ -33,6 +35,7 @@ export function http2Channel(
     port: endpoint.port,
     tls,
     connector,
+    proxy: proxyOf(endpoint, systemEnvironment),
     clock: backgroundClock,
     logger: silentLogger,
     receiveBytesMax: responseBytesMax,
@@ -57,8 +60,11 @@ export function http2Channel(
   });
 }
 
+/** Honors the environment variables with which other gRPC clients set their default CAs and their ciphers. */
 function secureOptions({ ca, cert, key, skipVerify = false, serverName }: TlsOptions = {}): SecureOptions {
-  const currentContext = h2ClientContexts({ ca, cert, key });
+  const { GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: rootsPath, GRPC_SSL_CIPHER_SUITES: ciphers } = systemEnvironment;
+  const trusted = ca ?? (rootsPath ? readFileSync(rootsPath) : undefined);
+  const currentContext = h2ClientContexts({ ca: trusted, cert, key, ...(ciphers ? { ciphers } : {}) });
   const terms = { verifies: !skipVerify, serverName };
   return { connectOptions: (host) => h2ConnectOptions(host, { ...terms, secureContext: currentContext() }) };
 }

@@ -50,6 +50,14 @@ test.each([
   }
 });
 
+test.each(['https://me:s3cret@proxy.example', 'http://me:s3cret/@x@proxy.example:x', 'me:s3cret@proxy.example:x'])(
+  'does not print the password of %s',
+  (url) => {
+    const select = (): unknown => proxyOf(parseEndpoint('db.example:1'), { HTTPS_PROXY: url });
+    expect(select).toThrow(/: "(?:https?:\/\/)?\*\*\*@proxy\.example(?::x)?"$/);
+  },
+);
+
 test('rejects an invalid proxy URL and names the environment variable', () => {
   const env = { HTTPS_PROXY: 'socks5://proxy.example' };
   expect(() => proxyOf(parseEndpoint('db.example:1'), env)).toThrow('HTTPS_PROXY is not http://host:port');

@@ -3,16 +3,9 @@
  * uppercase or lowercase, and never from `http_proxy`.
  */
 import { BlockList, isIP } from 'node:net';
+import type { ProxyAddress } from '@quorate/rpc/client';
 import type { ProxyVariables } from '../common/system.ts';
 import { type Endpoint, isLoopback } from './endpoint.ts';
-
-/** An HTTP CONNECT proxy. */
-export interface ProxyAddress {
-  readonly host: string;
-  readonly port: number;
-  /** `user:password`, if the proxy requires authentication. */
-  readonly credentials: string | undefined;
-}
 
 /**
  * Returns the proxy for an endpoint, or undefined to connect directly. Throws TypeError if
@@ -25,7 +18,8 @@ export function proxyOf(endpoint: Endpoint, env: ProxyVariables): ProxyAddress |
   if (exceptions.some((exception) => isExcepted(endpoint, exception.trim().toLowerCase()))) return undefined;
   const written = /^[a-z][a-z0-9+.-]*:\/\//i.test(text) ? text : `http://${text}`;
   if (!/^http:/i.test(written) || !URL.canParse(written)) {
-    throw new TypeError(`HTTPS_PROXY is not http://host:port: ${JSON.stringify(text)}`);
+    const withoutCredentials = text.replace(/^([a-z0-9+.-]+:\/\/)?.*@/is, '$1***@');
+    throw new TypeError(`HTTPS_PROXY is not http://host:port: ${JSON.stringify(withoutCredentials)}`);
   }
   const { hostname, port, username, password } = new URL(written);
   return {

@@ -32,6 +32,7 @@ import { ClientCall } from './client-call.ts';
 import { type ClientFrameHost, ClientFrames } from './client-frames.ts';
 import { describeProtocol, dial, failureOf } from './dial.ts';
 import { RequestHeaders } from './request-headers.ts';
+import { openTunnel, type TunnelListener } from './tunnel.ts';
 import { UploadQueue } from './upload-queue.ts';
 
 /** Time allowed for the server to read the final frames before the socket is destroyed. */
@@ -46,7 +47,7 @@ export function connectH2(options: ConnectOptions, limits: H2Limits = h2Limits):
   return new ClientConnection(options, limits);
 }
 
-class ClientConnection implements RpcConnection, ClientFrameHost {
+class ClientConnection implements RpcConnection, ClientFrameHost, TunnelListener {
   readonly options: ConnectOptions;
   readonly limits: H2Limits;
   readonly decompressor: Decompressor;
@@ -60,8 +61,11 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   /** Once set, incoming frames are ignored. */
   closed = false;
   pendingLookup: Promise<void> | undefined = undefined;
-  private readonly socket: Socket;
-  private readonly writer: SocketWriter;
+  /** Leads to the proxy until its tunnel is open. */
+  private socket: Socket;
+  private readonly output = new Output(new ChunkPool());
+  /** Undefined until the socket leads to the server. Frames wait in `output`. */
+  private writer: SocketWriter | undefined = undefined;
   private readonly reader = new FrameReader(frameBytesDefault);
   private readonly frames: ClientFrames;
   private readonly headers: RequestHeaders;
@@ -93,10 +97,10 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   constructor(options: ConnectOptions, limits: H2Limits) {
     this.options = options;
     this.limits = limits;
-    const { clock, host, port, keepalive, sleepsWhenIdle = false } = options;
+    const { clock, connector, proxy, keepalive, sleepsWhenIdle = false } = options;
     this.prepared = options.prepare === undefined;
     this.decompressor = new Decompressor(clock);
-    const output = new Output(new ChunkPool());
+    const { output } = this;
     this.sender = new Sender(output, limits.socketBytesMax);
     this.control = new ControlFrames(output);
     this.uploads = new UploadQueue(this.sender, limits.uploadsMax, (call) => this.tryBegin(call));
@@ -104,10 +108,9 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.scheduledFlush = () => {
       if (this.flushScheduled) this.flush();
     };
-    const onData = (chunk: Buffer): void => this.onData(chunk);
-    const socket = options.connector?.(onData) ?? dial(options);
+    const dialed = proxy === undefined ? options : { ...options, host: proxy.host, port: proxy.port, tls: undefined };
+    const socket = connector?.((chunk) => this.onData(chunk)) ?? dial(dialed);
     this.socket = socket;
-    this.writer = new SocketWriter({ socket, output, sender: this.sender, limits, clock, flush: () => this.flush() });
     this.keepalive = new Keepalive(
       { clock, keepalive: { ...keepalive, minTimeMs: 0 } },
       {
@@ -118,14 +121,10 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     );
     this.frames = new ClientFrames(this);
     this.headers = new RequestHeaders(options);
-    this.handshake = port === 0 || isIP(host) !== 0 ? this.limitHandshake() : this.limitLookup();
-    if (options.connector === undefined) readSocket(socket, onData);
-    socket.resume();
-    socket.on('error', (error: NodeJS.ErrnoException) => {
-      this.socketError ??= error;
-      this.failure ??= failureOf(error, port === 0 ? host : `${host}:${port}`);
-    });
-    socket.on('end', () => this.fail('the server closed the connection'));
+    const { host, port } = dialed;
+    this.handshake = port === 0 || isIP(host) !== 0 ? this.limitHandshake() : this.limitLookup(host);
+    if (proxy === undefined) this.attach(socket);
+    else openTunnel(socket, proxy, options, this);
     socket.on('close', () => this.onClose());
     // A socket loses its unref state when it tries several addresses.
     socket.once('connect', () => this.unrefIfIdle());
@@ -159,7 +158,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.flushScheduled = false;
     if (this.uploads.size > 0) this.uploads.advance();
     if (this.waiting.size > 0) this.beginWaiting();
-    this.writer.write();
+    this.writer?.write();
   }
 
   finish(): void {
@@ -238,9 +237,34 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
 
   // ---- connection lifecycle
 
+  tunnelOpened(socket: Socket): void {
+    this.attach(socket);
+    this.flushLater();
+  }
+
+  tunnelFailed(reason: string): void {
+    const { host, port } = this.options.proxy!;
+    this.fail(`no connection through the proxy ${host}:${port}: ${reason}`);
+  }
+
+  /** Begins to exchange frames on a socket that leads to the server. */
+  private attach(socket: Socket): void {
+    const { output, sender, limits } = this;
+    const { clock, connector, host, port } = this.options;
+    this.socket = socket;
+    this.writer = new SocketWriter({ socket, output, sender, limits, clock, flush: () => this.flush() });
+    if (connector === undefined) readSocket(socket, (chunk) => this.onData(chunk));
+    socket.resume();
+    socket.on('error', (error: NodeJS.ErrnoException) => {
+      this.socketError ??= error;
+      this.failure ??= failureOf(error, port === 0 ? host : `${host}:${port}`);
+    });
+    socket.on('end', () => this.fail('the server closed the connection'));
+  }
+
   /** Postpones the connect timeout and the keepalive until the host name has resolved. */
-  private limitLookup(): Timer {
-    const { clock, host } = this.options;
+  private limitLookup(host: string): Timer {
+    const { clock } = this.options;
     this.pendingLookup = new Promise((resolve) => {
       const end = (): void => {
         this.pendingLookup = undefined;
@@ -401,12 +425,12 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   private onClose(): void {
     this.failure ??= 'the connection was lost';
     this.abortAll(unavailable(this.failure), 'lost');
-    this.writer.close();
+    this.writer?.close();
     this.endTimer?.cancel();
   }
 
   private endSocket(): void {
-    this.writer.end();
+    this.writer?.end();
     this.endTimer = this.options.clock.after(closeGraceMs, () => this.socket.destroy());
   }
 
