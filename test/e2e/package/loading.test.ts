@@ -147,18 +147,17 @@ test('grpc-js verifies the host name despite a stub of tls.checkServerIdentity t
   // An import of `node:tls` would preserve the original function for all later imports.
   const program = `import { createRequire } from 'node:module';
     import { mock } from 'node:test';
-    import { Client, open } from 'quorate';
+    import { Client, grpcTransport, open } from 'quorate';
     const [certFile, keyFile] = process.argv.slice(1);
     const db = await open({ inMemory: true, listenClientUrls: ['https://127.0.0.1:0'], certFile, keyFile });
     mock.method(createRequire(import.meta.url)('node:tls'), 'checkServerIdentity', () => undefined);
-    const client = new Client({ endpoints: ['https://127.0.0.1:' + db.clientPorts[0]] });
+    const client = new Client({ endpoints: ['https://127.0.0.1:' + db.clientPorts[0]], transport: grpcTransport() });
     console.log(await client.text.count('', { timeoutMs: 3_000 }).catch(() => 'rejected'));
     client.close();
-    const named = new Client({ endpoints: ['https://localhost:' + db.clientPorts[0]] });
+    const named = new Client({ endpoints: ['https://localhost:' + db.clientPorts[0]], transport: grpcTransport() });
     console.log(await named.text.count('', { timeoutMs: 10_000 }));
     named.close();
     await db.close();`;
-  // This variable selects grpc-js.
   const env = { ...process.env, GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: ca.cert };
   const args = ['--input-type=module', '-e', program, cert, key];
   expect((await promisify(execFile)(process.execPath, args, { cwd: root, env })).stdout).toBe('rejected\n0\n');
@@ -318,8 +317,6 @@ function outputOfConnecting(module: string, program: string, ...flags: string[])
     import { createServer } from 'node:net';
     import { mock } from 'node:test';
     import builtIn from 'node:${module}';
-    // This variable would select grpc-js.
-    delete process.env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH;
     async function connectWith(Client, timeoutMs) {
       const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
       await once(server, 'listening');

@@ -156,17 +156,14 @@ test('--auto-tls creates a certificate in the data directory, and metrics can us
   }
 });
 
-test('kvctl exits with both transports when a server ignores its handshake', async () => {
+test('kvctl exits when a server ignores its handshake', async () => {
   const silent = createServer().listen(0, '127.0.0.1');
   await once(silent, 'listening');
   const { port } = silent.address() as AddressInfo;
   const args = ['--endpoints', `https://127.0.0.1:${port}`, '--cacert', ca.cert, '--command-timeout', '1s'];
   try {
-    // Setting a grpc-js environment variable selects that transport.
-    for (const env of [{}, { GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: ca.cert }]) {
-      const { code, stderr } = await runKvctl([...args, 'get', 'a'], { env });
-      expect(code, stderr).toBe(1);
-    }
+    const { code, stderr } = await runKvctl([...args, 'get', 'a']);
+    expect(code, stderr).toBe(1);
   } finally {
     silent.close();
   }

@@ -1,4 +1,6 @@
 /** Every way to reach a member has the same bound on the messages in a request. */
+import { silentLogger } from '@quorate/base';
+import { freeUrl } from '@quorate/base/testing';
 import { RequestOp, TxnRequest } from '@quorate/proto';
 import { expect, onTestFinished, test } from 'vitest';
 import { Client, op, open } from '../index.ts';
@@ -22,6 +24,18 @@ test.for(handleKinds)('%s rejects a transaction of too many messages, but not th
     { status: 'fulfilled' },
   ]);
   expect([...(await db.text.map('')).keys()]).toEqual(['a', 'b']);
+});
+
+test('a member applies a transaction that only another member would accept', async () => {
+  const cluster = { members: { low: await freeUrl(), high: await freeUrl() } };
+  const start = (name: string, maxTxnOps: number) =>
+    open({ name, inMemory: true, cluster, tuning: { maxTxnOps }, logger: silentLogger });
+  const [low, high] = await Promise.all([start('low', 128), start('high', 20_000)]);
+  onTestFinished(async () => void (await Promise.all([low.close(), high.close()])));
+  const txn = { success: [op.put('key', 'value')], failure: tree([25, 25, 25, 7]) };
+  await expect(low.kv.txn(txn)).rejects.toMatchObject({ code: 'tooManyOps' });
+  await high.kv.txn(txn);
+  expect(await low.text.get('key')).toBe('value');
 });
 
 test('a member that allows 20,000 operations accepts that many puts, by gRPC and JSON', async () => {
