@@ -210,6 +210,7 @@ describe('settings', () => {
       },
       peerSecret: { file: 's', isRequired: false },
       join: [],
+      trustsPeerNetwork: true,
       selfSignedYears: 3,
       hasGateway: false,
       dashboardAt: 'metrics',

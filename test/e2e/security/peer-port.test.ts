@@ -1,7 +1,7 @@
 /** Checks that the peer port is never more open than the client port, on loopback and in a network namespace. */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger } from '@quorate/base';
@@ -23,6 +23,7 @@ import { peerConnectOptions } from '@quorate/server';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { runKvctlHere } from '../../support/cli/kvctl.ts';
 import { NetworkHosts, needsNetworkHosts } from '../../support/network/network-hosts.ts';
+import { root } from '../../support/root.ts';
 import { TestCa } from '../../support/security/certificates.ts';
 import { KvdCluster, type KvdProcess, kvctlProgram, kvdProgram, waitFor } from '../../support/servers/kvd-process.ts';
 
@@ -105,11 +106,18 @@ describe('on a network', needsNetworkHosts(), () => {
     readonly exited: Promise<string>;
   }
 
-  function node(...args: string[]): Running {
-    const child = hosts.spawn('host', [process.execPath, ...args], { cwd: directory });
+  const node = (...args: string[]): Running => run(process.execPath, ...args);
+
+  function run(...command: string[]): Running {
+    const child = hosts.spawn('host', command, { cwd: directory });
+    onTestFinished(async () => {
+      child.kill('SIGKILL');
+      await exited;
+    });
     let output = '';
     for (const stream of [child.stdout!, child.stderr!]) stream.on('data', (text) => (output += text));
-    return { child, output: () => output, exited: once(child, 'close').then(() => output) };
+    const exited = once(child, 'close').then(() => output);
+    return { child, output: () => output, exited };
   }
 
   const kvctl = (endpoint: string, ...args: string[]): Promise<string> =>
@@ -171,8 +179,16 @@ describe('on a network', needsNetworkHosts(), () => {
     expect(await kvctl(client, `--cacert=${ca.cert}`, `--cert=${cert}`, `--key=${key}`, 'put', 'k', 'v')).toBe('OK\n');
   });
 
+  test.each(['Dockerfile', 'kvd.service'])('the settings of deploy/%s allow authentication', async (file) => {
+    const settings = readFileSync(join(root, 'deploy', file), 'utf8').replaceAll(/^#.*/gm, '');
+    const variables = settings.match(/\b(?:KVD|ETCD)_\w+=\S+/g)!;
+    await ready(run('env', ...variables, `KVD_DATA_DIR=${file}`, process.execPath, kvdProgram));
+    await kvctl('localhost:2379', 'user', 'add', 'root:secret');
+    expect(await kvctl('localhost:2379', 'auth', 'enable')).toContain('Authentication Enabled');
+  });
+
   test('open rejects an unprotected fleet, and the same process can then open it', async () => {
-    const library = JSON.stringify(join(kvdProgram, '..', '..', 'quorate.js'));
+    const library = JSON.stringify(join(root, 'dist', 'quorate.js'));
     const program = `const { open } = await import(${library});
       const cluster = { join: ['${address}:42380'], voters: 1, listenPeerUrls: ['http://${address}:42380'] };
       const attempt = (options, more) =>
