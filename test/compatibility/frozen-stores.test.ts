@@ -1,0 +1,83 @@
+/** The data directories and backups of a single member of each release. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { silentLogger } from '@quorate/base';
+import { Client } from '@quorate/client';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { runKvctlHere } from '../support/cli/kvctl.ts';
+import { contentsOf, digestOf } from './manifest.ts';
+import { isSince, releasesSince, thaw } from './thaw.ts';
+
+const listenClientUrls = ['http://127.0.0.1:0'];
+
+describe.for(releasesSince('0.1.0'))('%s', (version) => {
+  test.for(['stopped', 'killed'])('a %s member opens whole, and accepts writes', async (name) => {
+    const { directory, manifest, open } = thaw(version);
+    expect(readdirSync(join(directory, name)).includes('db.index')).toBe(isSince(version, '0.9.0'));
+    const messages: string[] = [];
+    const log = (message: string): void => void messages.push(message);
+    const logger = { ...silentLogger, info: log, warn: log, with: () => logger };
+    const db = await open(name, { logger, shared: name === 'killed' && isSince(version, '0.10.0') });
+
+    expect(await contentsOf(db)).toEqual(manifest.store);
+    expect(await db.text.get('key/1')).toBe('only in the WAL');
+    // An unreadable saved index is logged, and then rebuilt from the store.
+    expect(messages.filter((message) => message.includes('rebuilding it from the store'))).toEqual([]);
+
+    expect((await db.kv.put('new', 'v')).header.revision).toBe(manifest.store.data.revision + 1);
+    const written = await contentsOf(db);
+    await db.close();
+    expect(await contentsOf(await open(name))).toEqual(written);
+  });
+
+  test('a snapshot is restored whole', async () => {
+    const { directory, manifest, open } = thaw(version);
+    await kvctl(['snapshot', 'restore', join(directory, 'snapshot.db'), '--data-dir', join(directory, 'restored')]);
+    const db = await open('restored');
+    expect((await contentsOf(db)).data).toEqual(manifest.store.data);
+    expect((await db.kv.put('new', 'v')).header.revision).toBe(manifest.store.data.revision + 1);
+  });
+});
+
+test.for(releasesSince('0.4.5'))('a user of %s keeps the password and the permissions', async (version) => {
+  const db = await thaw(version).open('stopped', { listenClientUrls });
+  const endpoints = [`127.0.0.1:${db.clientPorts[0]}`];
+  const alice = new Client({ endpoints, username: 'alice', password: 'password of alice' });
+  onTestFinished(() => alice.close());
+  expect(await alice.text.get('key/1')).toBe('only in the WAL');
+  await expect(alice.text.get('leased')).rejects.toThrow('permission denied');
+});
+
+test.for(releasesSince('0.5.0'))(
+  'a continuous backup of %s is listed, exported, verified and continued',
+  async (version) => {
+    const { directory, manifest, open } = thaw(version);
+    const { list, exported } = manifest.backup!;
+    const { revision, keys } = manifest.store.data;
+    const db = await open('stopped', { listenClientUrls });
+    const backup = (command: string, ...args: string[]): Promise<string> => {
+      const login = ['--user', 'root:password of root'];
+      return kvctl([...login, 'backup', command, join(directory, 'backup'), ...args], db.clientPorts[0]);
+    };
+
+    expect(await backup('list', '-w', 'json')).toBe(list);
+    const file = join(directory, 'exported.db');
+    await backup('export', file, '--rev', `${exported.revision}`);
+    expect(digestOf(readFileSync(file))).toBe(exported.digest);
+
+    await db.kv.put('new', 'v');
+    expect(await backup('run', '--once')).toBe(
+      `Continuing after revision ${revision}\nBacked up to revision ${revision + 1}\n`,
+    );
+    expect(await backup('verify', '--running')).toContain(
+      `the running cluster is the same at revision ${revision + 1}; keys: ${keys.length + 1}`,
+    );
+  },
+);
+
+/** Returns the output of a command that must succeed. An offline command needs no port. */
+async function kvctl(args: readonly string[], port = 0): Promise<string> {
+  const result = await runKvctlHere({ args }, `127.0.0.1:${port}`);
+  expect(result).toMatchObject({ code: 0 });
+  return result.stdout;
+}
