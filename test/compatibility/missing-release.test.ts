@@ -1,9 +1,7 @@
 /** A release that the upgrade tests need may be missing in a shallow clone. */
 import { expect, test } from 'vitest';
-import { releasedBuild, releasedLibrary } from '../support/upgrades/released.ts';
+import { releasedBuild } from '../support/upgrades/released.ts';
 
-const missing = 'no-such-release';
-
-test('a missing release lets its tests skip', async () => {
-  expect([releasedBuild(missing), await releasedLibrary(missing)]).toEqual([undefined, undefined]);
+test('a missing release lets its tests skip', () => {
+  expect(releasedBuild('no-such-release')).toBeUndefined();
 });

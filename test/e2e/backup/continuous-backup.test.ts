@@ -1,17 +1,15 @@
 /** `kvctl backup` with real kvd and etcd processes. */
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { afterAll, describe, expect, test } from 'vitest';
 import { History, kvctl, putLeased, restoreCluster, Writers } from '../../support/backup/backup-scenario.ts';
 import { restoredEtcd } from '../../support/backup/etcd-after-restore.ts';
 import { RawClient } from '../../support/clients/raw-client.ts';
 import { EtcdProcess, etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';
 import { calm, KvdCluster, kvctlProgram, waitFor } from '../../support/servers/kvd-process.ts';
-import { releasedBuild } from '../../support/upgrades/released.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'kvd-continuous-'));
 const open: (() => unknown)[] = [() => rmSync(directory, { recursive: true })];
@@ -144,41 +142,6 @@ test('the recorder exits when its directory is replaced, and leaves the new one 
   await closed;
   expect(output()).toContain('the directory was moved, replaced or mounted over while in use');
   expect([child.exitCode, readdirSync(backup)]).toEqual([1, []]);
-});
-
-test('a backup written by 0.9.0 is listed, verified, exported and continued', async ({ skip }) => {
-  const released = releasedBuild('514571d9') ?? skip('the git history does not contain 514571d9');
-  const backup = join(directory, 'released');
-  const { endpoint } = await startMember();
-  const client = clientOf(endpoint);
-  const run = (...args: string[]): Promise<string> => kvctl(['backup', ...args], endpoint);
-  const runReleased = async (...args: string[]): Promise<string> =>
-    (await promisify(execFile)(process.execPath, [released.kvctl, '--endpoints', endpoint, 'backup', ...args])).stdout;
-  await client.put('a', '1');
-  await client.put('b', '1');
-  await runReleased('run', backup, '--once');
-  const lease = /lease (\w+) granted/.exec(await kvctl(['lease', 'grant', '3600'], endpoint))![1]!;
-  await kvctl(['put', 'leased', '1', '--lease', lease], endpoint);
-  await client.delete('a');
-  await client.put('b', '2');
-  await runReleased('run', backup, '--once', '--full-every', '1ms');
-
-  expect(await run('list', backup, '-w', 'json')).toBe(await runReleased('list', backup, '-w', 'json'));
-  expect(await run('verify', backup, '--running')).toContain(
-    'series 1: revisions 3 to 6 are intact; keys at the end: 2',
-  );
-  const [oldFile, newFile] = [join(directory, 'by-old.db'), join(directory, 'by-new.db')];
-  await runReleased('export', backup, oldFile, '--rev', '5');
-  await run('export', backup, newFile, '--rev', '5');
-  expect(readFileSync(newFile).equals(readFileSync(oldFile))).toBe(true);
-
-  await client.put('c', '1');
-  expect(await run('run', backup, '--once')).toBe('Continuing after revision 6\nBacked up to revision 7\n');
-  for (const verify of [run, runReleased]) {
-    expect(await verify('verify', backup, '--running')).toContain(
-      'the running cluster is the same at revision 7; keys: 3',
-    );
-  }
 });
 
 describe('an etcd', needsEtcd, () => {

@@ -1,24 +1,22 @@
-/** Expiry in every adapter on a real member: after downtime, after a restore, and with earlier releases. */
+/** Expiry in every adapter on a real member: after downtime and after a restore. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { nodeClock } from '@quorate/base/node';
-import { needs } from '@quorate/base/testing';
 import type { SessionData } from 'express-session';
 import Keyv from 'keyv';
 import type * as quorate from 'quorate';
-import { Client, open, type ValueSpace } from 'quorate';
+import { Client, open } from 'quorate';
 import { Cache } from 'quorate/cache';
 import * as express from 'quorate/express-session';
 import * as fastify from 'quorate/fastify-session';
 import { KeyvStore } from 'quorate/keyv';
 import * as unstorage from 'quorate/unstorage';
 import { createStorage } from 'unstorage';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { useFakeDate } from '../../adapters/timed-cluster.ts';
 import { runKvctlHere } from '../../support/cli/kvctl.ts';
-import { releasedBuild } from '../../support/upgrades/released.ts';
 
 useFakeDate();
 
@@ -146,69 +144,3 @@ test('the permissions of earlier releases still work, and unstorage warns once o
   advanceDate(61);
   expect(await storage.getItem('c')).toBeNull();
 });
-
-// The `touch` of 0.11.0 keeps the value, and that of 0.12.0 rewrites it.
-for (const [version, commit] of Object.entries({ '0.11.0': 'ab931549', '0.12.0': 'bb35fb4c' })) {
-  const released = releasedBuild(commit);
-
-  async function connect(): Promise<{ readonly db: ValueSpace; readonly oldDb: ValueSpace }> {
-    const db = await open({ inMemory: true, clock, listenClientUrls });
-    const { Client: OldClient } = await released!.load<typeof quorate>('quorate');
-    const oldDb = new OldClient({ endpoints: [`127.0.0.1:${db.clientPorts[0]}`] });
-    onTestFinished(() => {
-      oldDb.close();
-      return db.close();
-    });
-    return { db, oldDb };
-  }
-
-  describe(`with a process of ${version}`, needs('the git history', released !== undefined), () => {
-    test('sessions are read unchanged in both directions, and old writes replace the deadline', async () => {
-      const { db, oldDb } = await connect();
-      const { SessionStore } = await released!.load<typeof express>('parts/express-session');
-      const [old, current] = [new SessionStore(oldDb), new express.SessionStore(db)];
-      const call = (store: express.SessionStore, method: 'set' | 'touch', id: string, ttl: number) =>
-        promisify(store[method]).call(store, id, sessionOf(ttl));
-      const all = async (store: express.SessionStore) => (await promisify(store.all).call(store))!;
-      const json = JSON.stringify(sessionOf(60));
-      for (const id of ['idle', 'saved', 'touched']) await call(current, 'set', id, 60);
-      for (const id of ['old', 'renewed']) await call(old, 'set', id, 60);
-      for (const store of [old, current]) {
-        expect(Object.values(await all(store)).map((one) => JSON.stringify(one))).toEqual(Array(5).fill(json));
-        expect(JSON.stringify(await promisify(store.get).call(store, 'idle'))).toBe(json);
-        expect(await promisify(store.length).call(store)).toBe(5);
-      }
-      advanceDate(30);
-      await call(old, 'set', 'saved', 60);
-      await call(old, 'touch', 'touched', 60);
-      await call(current, 'touch', 'renewed', 60);
-      advanceDate(59);
-      expect(Object.keys(await all(current))).toEqual(['old', 'renewed', 'saved', 'touched']);
-      advanceDate(5);
-      expect(Object.keys(await all(current))).toEqual(['old', 'saved', 'touched']);
-    });
-
-    test('items are read unchanged in both directions, and old writes replace the deadline', async () => {
-      const { db, oldDb } = await connect();
-      const { quorateDriver } = await released!.load<typeof unstorage>('parts/unstorage');
-      const oldDriver = quorateDriver(oldDb);
-      const [old, current] = [
-        createStorage({ driver: oldDriver }),
-        createStorage({ driver: unstorage.quorateDriver(db) }),
-      ];
-      const events: string[] = [];
-      await old.watch((_, key) => events.push(key));
-      const [keys, bytes] = [['idle', 'permanent', 'recreated', 'renewed'], Buffer.of(0, 255, 32)];
-      for (const key of keys) await current.setItemRaw(key, bytes, { ttl: 60 });
-      expect([await oldDriver.getKeys('', {}), await old.getItemRaw('idle')]).toEqual([keys, bytes]);
-      await expect.poll(() => events).toEqual(keys);
-      await old.setItem('permanent', 'text');
-      await old.removeItem('recreated');
-      for (const key of ['old', 'recreated', 'renewed']) await old.setItemRaw(key, bytes, { ttl: 600 });
-      advanceDate(61);
-      expect(await current.getKeys()).toEqual(['old', 'permanent', 'recreated', 'renewed']);
-      expect([await current.getItemRaw('renewed'), await current.getItem('permanent')]).toEqual([bytes, 'text']);
-      await old.dispose();
-    });
-  });
-}

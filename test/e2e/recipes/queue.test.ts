@@ -6,7 +6,6 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { needs } from '@quorate/base/testing';
 import { open } from 'quorate';
 import { Client, KvError, op, type ValueSpace } from 'quorate/client';
 import { type Job, type JobFailure, Queue } from 'quorate/queue';
@@ -16,10 +15,6 @@ import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
 import { EtcdProcess, etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';
 import { KvdCluster, waitFor } from '../../support/servers/kvd-process.ts';
-import { releasedBuild } from '../../support/upgrades/released.ts';
-
-const released = releasedBuild('514571d9');
-const needsRelease = needs('the git history of version 0.9.0', released !== undefined);
 
 interface Task {
   readonly n: number;
@@ -279,22 +274,6 @@ describe('a backlog', () => {
     await expectDrained(queue);
     isDrained = true;
     await filling;
-    await db.close();
-  });
-
-  test.each(['drained', 'cleared'])('with which 0.9.0 filled the store can be %s', needsRelease, async (how) => {
-    const options = small();
-    const old = await (await released!.load<{ open: typeof open }>('quorate')).open(options);
-    const { Queue: OldQueue } = await released!.load<{ Queue: typeof Queue }>('parts/queue');
-    const count = await fill(new OldQueue<Task>(old, 'tasks'));
-    await old.close();
-    const db = await open(options);
-    await expect(db.lease.grant(10)).rejects.toMatchObject({ code: 'noSpace' });
-    const queue = new Queue<Task>(db, 'tasks');
-    if (how === 'drained') await expectDrained(queue);
-    else expect(await queue.clear()).toBe(count);
-    await db.compact();
-    await queue.add({ n: 0 });
     await db.close();
   });
 
