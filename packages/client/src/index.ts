@@ -53,15 +53,11 @@ export { EndpointError } from './transport/endpoint.ts';
 export { grpcTransport } from './transport/grpc-channel.ts';
 export type { GrpcOptions, TlsOptions } from './transport/transport-options.ts';
 export type {
-  Atomic,
   AtomicMapOptions,
   AtomicMapOptionsInit,
   AtomicPutOptions,
   AtomicTransaction,
   AtomicTransactionValues,
-  AtomicValues,
-  AtomicValuesWithRanges,
-  AtomicWithRanges,
 } from './values/atomic.ts';
 export { type AtomicOptions, atomically } from './values/atomically.ts';
 export type { Isolation } from './values/attempt.ts';

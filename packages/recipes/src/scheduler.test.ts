@@ -3,7 +3,7 @@ import { ClosedError, KvError, RpcError, StatusCode } from '@quorate/client';
 import { describe, expect, test, vi } from 'vitest';
 import { captureWarnings, QueueCluster } from './queue/testing/queue-cluster.ts';
 import { Queue } from './queue.ts';
-import { type ActiveRun, removeSchedule, type Schedule, type ScheduleOptions, schedule } from './scheduler.ts';
+import { type Run, removeSchedule, type Schedule, type ScheduleOptions, schedule } from './scheduler.ts';
 
 const minuteMs = 60_000;
 const everyMinute = '* * * * *';
@@ -15,7 +15,7 @@ function setUp() {
   const wall = { offsetMs: Date.parse('2027-03-01T02:59:30Z') };
   vi.spyOn(clock, 'wallMs').mockImplementation(() => wall.offsetMs + clock.nowMs());
   const problems: (string | undefined)[] = [];
-  const start = (options: ScheduleOptions, run: (run: ActiveRun) => unknown = () => {}) => {
+  const start = (options: ScheduleOptions, run: (run: Run) => unknown = () => {}) => {
     const onProblem = (problem: unknown): unknown => problems.push((problem as Error | undefined)?.message);
     const report = schedule(db, 'report', { ttl: 600, onProblem, ...options }, run);
     return { report, overdueMs: async () => (await report.readMetrics({})).waitMs };

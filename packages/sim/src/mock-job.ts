@@ -1,7 +1,7 @@
 /** A factory for the jobs that applications pass to a handler in their unit tests. */
 import { compare } from '@quorate/client';
 import { checkDelay, type OptionTable, parseOptions } from '@quorate/client/internal';
-import type { ActiveJob } from '@quorate/recipes/queue';
+import type { Job } from '@quorate/recipes/queue';
 
 /** The members of a {@link MockJob} that a test can set. */
 export interface MockJobMembers<Data> {
@@ -17,7 +17,7 @@ export interface MockJobMembers<Data> {
 }
 
 /** A job that records what its handler asked for. */
-export interface MockJob<Data> extends ActiveJob<Data> {
+export interface MockJob<Data> extends Job<Data> {
   /** The delay of the last call of `snooze`, or undefined if there was none. */
   readonly snoozedMs: number | undefined;
   /** The values that `updateProgress` has published, oldest first. */

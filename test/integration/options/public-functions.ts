@@ -1,7 +1,7 @@
 /** A call of every public function that takes options. The options themselves are not listed here. */
 import { inspect } from 'node:util';
 import {
-  type AtomicWithRanges,
+  type AtomicTransaction,
   atomically,
   Client,
   Election,
@@ -363,7 +363,7 @@ async function queueWithJob({ db }: { readonly db: ValueSpace }): Promise<Queue>
 }
 
 /** Calls a method of a transaction that is already running, and then commits it. */
-function inTransaction(method: (atomic: AtomicWithRanges, options: never) => unknown): PublicFunction {
+function inTransaction(method: (atomic: AtomicTransaction, options: never) => unknown): PublicFunction {
   return {
     prepare: ({ db }) =>
       new Promise((resolve) => {

@@ -29,15 +29,17 @@ export const cleanupWaitMs = 250;
 
 const lockNames: OptionTable<LockOptions> = { ...limitNames, ttl: 'number' };
 
-/** A lock that is held. The callback of {@link withLock} gets an {@link AcquiredLock}. */
-export interface HeldLock {
+/** The lock that is passed to the callback of {@link withLock}. */
+export interface AcquiredLock {
   /**
    * Aborted when the lock is lost, for example because the cluster was unreachable for too long.
    */
   readonly signal: AbortSignal;
-  /** The number {@link AcquiredLock.token}. A hand-written lock in a test may omit it. */
-  // biome-ignore lint/suspicious/noExplicitAny: no other optional type can be read as a number.
-  readonly token?: any;
+  /**
+   * The fencing token: higher for each later holder of the lock. Pass it to other systems so that
+   * they can reject a former holder.
+   */
+  readonly token: number;
   /**
    * Returns a condition that holds while the lock is held, for `include({ compare: [lock.isOwner()] })`
    * in `atomically`, or for `kv.txn`.
@@ -45,14 +47,8 @@ export interface HeldLock {
   isOwner(): Compare;
 }
 
-/** The lock that is passed to the callback of {@link withLock}. */
-export interface AcquiredLock extends HeldLock {
-  /**
-   * The fencing token: higher for each later holder of the lock. Pass it to other systems so that
-   * they can reject a former holder.
-   */
-  readonly token: number;
-}
+/** Another name for {@link AcquiredLock}. */
+export type HeldLock = AcquiredLock;
 
 /** The result of {@link tryWithLock}, with the callback's return value if the lock was acquired. */
 export type TryLockResult<Result> =

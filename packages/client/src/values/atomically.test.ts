@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { RpcError } from '../common/errors.ts';
 import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
-import type { Atomic } from './atomic.ts';
+import type { AtomicTransaction } from './atomic.ts';
 import { atomically } from './atomically.ts';
 import type { Isolation } from './attempt.ts';
 
@@ -14,7 +14,7 @@ function setup() {
 
 const asNumber = (value: Buffer | undefined): number => Number(value?.toString() ?? 0);
 
-async function increment(atomic: Atomic, key: string): Promise<number> {
+async function increment(atomic: AtomicTransaction, key: string): Promise<number> {
   const next = asNumber(await atomic.get(key)) + 1;
   atomic.put(key, String(next));
   return next;
@@ -29,7 +29,7 @@ describe('atomically', () => {
       calls.push([call?.timeoutMs, call?.retry]);
       return unary(method, request, call);
     };
-    const increase = (atomic: Atomic) => increment(atomic, 'k').then(() => atomic.put('t', '', { ttl: 60 }));
+    const increase = (atomic: AtomicTransaction) => increment(atomic, 'k').then(() => atomic.put('t', '', { ttl: 60 }));
     await atomically(client, increase, { timeoutMs: 60_000, retry: 'always', prefetch: ['p'] });
     // The prefetch, the read, the lease grant and the commit.
     expect(calls).toEqual(Array.from({ length: 4 }, () => [60_000, 'always']));
@@ -37,7 +37,7 @@ describe('atomically', () => {
 
   test('atomically rejects a write made after its callback has returned', async () => {
     const { client } = setup();
-    let late: Atomic | undefined;
+    let late: AtomicTransaction | undefined;
     await atomically(client, async (atomic) => {
       late = atomic;
       atomic.put('k', 'in time');
@@ -231,7 +231,7 @@ describe('atomically', () => {
   test('a transaction honors its signal and timeout under repeated conflicts', async () => {
     const { cluster, clock, client } = setup();
     const abort = new AbortController();
-    const contended = async (atomic: Atomic): Promise<void> => {
+    const contended = async (atomic: AtomicTransaction): Promise<void> => {
       await increment(atomic, 'n');
       cluster.put('n', '0');
       await sleep(clock, 100);
@@ -245,7 +245,7 @@ describe('atomically', () => {
 
   test('a transaction whose retry is blocked ends its turn at its timeout', async () => {
     const { cluster, clock, client } = setup();
-    const stuck = async (atomic: Atomic): Promise<void> => {
+    const stuck = async (atomic: AtomicTransaction): Promise<void> => {
       if ((await increment(atomic, 'n')) === 1) cluster.put('n', '10');
       else await sleep(clock, 60_000);
     };
@@ -257,7 +257,7 @@ describe('atomically', () => {
 
   test('a transaction whose callback is blocked times out and writes nothing', async () => {
     const { cluster, clock, client } = setup();
-    const stuck = async (atomic: Atomic): Promise<void> => {
+    const stuck = async (atomic: AtomicTransaction): Promise<void> => {
       atomic.put('n', '1');
       await sleep(clock, 60_000);
     };

@@ -58,7 +58,7 @@ type Instances = {
 type Method =
   | Exclude<TakingBytes<Exports, ''>, 'Client' | 'grpcTransport'>
   | Exclude<Members<Exports>, 'LiveMap.open'>
-  | Members<Omit<Instances, 'Values'> & { Values: api.Values<Uint8Array>; Atomic: api.Atomic }>
+  | Members<Omit<Instances, 'Values'> & { Values: api.Values<Uint8Array>; Atomic: Omit<api.AtomicTransaction, 'include'> }>
   | `Atomic.${TakingBytes<api.AtomicTransaction['text'], 'text.'>}`
   | `rpc.${Members<api.Stubs>}`;
 
@@ -198,7 +198,7 @@ const cases: Record<Method, Case> & Record<`${Method} ${string}`, Case> = {
   // The prefetched value is outdated in the first attempt.
   atomically: async ({ db, key, prefix }) => {
     const seen: unknown[] = [];
-    const body = async ({ text }: api.Atomic): Promise<void> => {
+    const body = async ({ text }: api.AtomicTransaction): Promise<void> => {
       if (seen.length === 0) await db.text.put(`${prefix}a`, '7');
       seen.push(await text.get(`${prefix}a`));
     };

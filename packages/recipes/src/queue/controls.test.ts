@@ -1,9 +1,9 @@
 import { describe, expect, test, vi } from 'vitest';
-import { type ActiveJob, JobCanceledError, NoResultError, Queue } from '../queue.ts';
+import { type Job, JobCanceledError, NoResultError, Queue } from '../queue.ts';
 import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
 
 const never = (): Promise<never> => new Promise(() => {});
-const aborted = ({ signal }: ActiveJob<string>): Promise<unknown> =>
+const aborted = ({ signal }: Job<string>): Promise<unknown> =>
   new Promise((resolve) => signal.addEventListener('abort', resolve));
 
 function setUp() {
@@ -123,7 +123,7 @@ describe('cancel', () => {
     const { cluster, clock, db, queue, jobKeys } = setUp();
     await queue.add('a', { id: 'a/1', keepResultMs: 1_000 });
     const events: unknown[] = [];
-    const handler = async (job: ActiveJob<string>): Promise<void> => {
+    const handler = async (job: Job<string>): Promise<void> => {
       await job.updateProgress(1);
       await aborted(job);
       events.push(job.signal.reason, await job.updateProgress(2), await job.updateData('b'));
@@ -227,7 +227,7 @@ describe('updateData', () => {
       const { cluster, clock, queue, loseNextResponse, jobKeys } = setUp();
       await queue.add('old', { id: 'a', backoffMs: 10 });
       const seen: unknown[] = [];
-      const handler = async (job: ActiveJob<string>): Promise<void> => {
+      const handler = async (job: Job<string>): Promise<void> => {
         seen.push(job.data);
         if (job.data === 'new') return;
         if (how === 'loses the response') loseNextResponse();
@@ -248,7 +248,7 @@ describe('updateData', () => {
     const { cluster, clock, queue, loseNextResponse } = setUp();
     await queue.add('old', { id: 'a', backoffMs: 60_000 });
     const leases: bigint[] = [];
-    const handler = async (job: ActiveJob<string>): Promise<void> => {
+    const handler = async (job: Job<string>): Promise<void> => {
       loseNextResponse();
       clock.after(1, () => cluster.endLease(leases[0]!));
       await job.updateData('new');

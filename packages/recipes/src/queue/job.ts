@@ -28,7 +28,7 @@ export interface QueueOptions {
   readonly keepCompletedCount?: number | undefined;
 }
 
-/** One attempt of a job. A test can pass a hand-written one to a handler. */
+/** One attempt of a job. `mockJob` creates one for a test. */
 export interface Job<Data> {
   readonly id: string;
   /** Each attempt gets its own copy of the job's data. Only `updateData` stores changes. */
@@ -59,13 +59,6 @@ export interface Job<Data> {
    * If completed jobs are kept, the operations include the record, with a copy of the data.
    */
   finishOps(result?: unknown): readonly RequestOp[];
-  /** See {@link ActiveJob.snooze}. Workers always provide it; a hand-written job may omit it. */
-  // biome-ignore lint/suspicious/noExplicitAny: no other type is both optional and callable.
-  snooze?: any;
-}
-
-/** A job as a worker passes it to a handler. */
-export interface ActiveJob<Data> extends Job<Data> {
   /**
    * Runs the job again `delayMs` after the handler returns, instead of completing it. This does not
    * use up an attempt, and has no effect if the handler throws.
@@ -85,6 +78,9 @@ export interface ActiveJob<Data> extends Job<Data> {
    */
   updateData(data: Data): Promise<boolean>;
 }
+
+/** Another name for {@link Job}. */
+export type ActiveJob<Data> = Job<Data>;
 
 /** Processes a job. The attempt fails if it throws or rejects. */
 export type JobHandler<Data> = (job: Job<Data>) => unknown;

@@ -3,7 +3,7 @@
  * builds on the latest state, and the keys and ranges that a transaction read are current when it
  * commits, which makes transactions serializable.
  */
-import { type Atomic, type AtomicWithRanges, atomically } from '@quorate/client';
+import { type AtomicTransaction, atomically } from '@quorate/client';
 import { chance, pick, shuffled } from '../../cluster/random.ts';
 import { Aborted, type Actor, ClientWorkload, isDefinite, promptMs } from './client-workload.ts';
 import type { KeyChange } from './key-history.ts';
@@ -85,7 +85,7 @@ export class Updates extends ClientWorkload {
     const keys = shuffled(this.random, cells).slice(this.random.below(2));
     const prefetch = cells.filter(() => chance(this.random, 20));
     const limits = this.limits(actor);
-    const body = async (atomic: Atomic): Promise<string> => {
+    const body = async (atomic: AtomicTransaction): Promise<string> => {
       const reads: Reads = {};
       const read = async (key: string): Promise<void> => {
         reads[key] = (await atomic.text.get(key)) ?? null;
@@ -108,7 +108,7 @@ export class Updates extends ClientWorkload {
   #transactOnRanges(actor: Actor): Promise<void> {
     const { random } = this;
     const id = this.newId(actor);
-    const body = async (atomic: AtomicWithRanges): Promise<string> => {
+    const body = async (atomic: AtomicTransaction): Promise<string> => {
       const ranges: RangeRead[] = [];
       const writes: Reads = {};
       for (let left = 1 + random.below(2); left > 0; left--) {
