@@ -24,6 +24,7 @@ import {
 import { type ByteString, fromText, toBytes, toText } from '../text/bytes.ts';
 import { formatDuration } from '../text/duration.ts';
 import type { EndpointHealth, Output, Printer } from './reports.ts';
+import { settingsJson, summaryJson } from './standby-json.ts';
 
 /** Creates the printer for reports, which are results other than a single API response. */
 export function jsonPrinter(output: Output): Printer {
@@ -43,12 +44,13 @@ export function jsonPrinter(output: Output): Printer {
     backupChanges: (changes) => {
       for (const change of changes) plain({ ...change, key: toBytes(change.key).toString('base64') });
     },
-    standbyStatus: plain,
-    standbyOverview: plain,
+    standbyStatus: (status) => plain({ ...status, settings: settingsJson(status.settings) }),
+    standbyOverview: ({ groups, machines }) =>
+ plain({ groups: groups.map(summaryJson), machines: machines.map(summaryJson) }),
     standbyMove: plain,
     standbyActive: plain,
     standbyOrder: plain,
-    standbySettings: plain,
+    standbySettings: (settings) => plain(settingsJson(settings)),
   };
 }
 
