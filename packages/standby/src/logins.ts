@@ -13,8 +13,7 @@ export async function loginsOf(
   prefix: string,
   call: CallOptions,
 ): Promise<Logins> {
-  // Only servers before etcd 3.7 and kvd 0.5.0 reject this call, and only with authentication
-  // enabled.
+  // Only etcd before 3.7 rejects this call, and only with authentication enabled.
   const { enabled } = await auth.status(call).catch(() => ({ enabled: true }));
   const rejections = new Map<string, string>();
   for (const user of enabled ? users : []) {

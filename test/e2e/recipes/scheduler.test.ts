@@ -146,6 +146,12 @@ test('rejects an expression that never fires', () => {
   expect(() => begin([], { cron: '0 0 30 2 *' })).toThrow('schedule report would never run');
 });
 
+test('warns of an expression whose times have all passed', async () => {
+  const warning = once(process, 'warning');
+  await begin([], { cron: '0 0 0 1 1 * 2001' }).close();
+  expect(await warning).toMatchObject([{ message: expect.stringContaining('schedule report has ended') }]);
+});
+
 test('rejects invalid options', () => {
   const make = (options: object) => () => schedule(db, 'a', options as ScheduleOptions, () => {});
   expect(make({ cron: '0 3 * *' })).toThrow('exactly five, six, or seven');

@@ -51,7 +51,7 @@ const claimTtlMin = 2;
 const claimTtlMax = 120;
 /**
  * After a wait has timed out, claims are ignored for this many times as long. The holder has
- * crashed, or loses to a writer that never yields, such as an older client.
+ * crashed, or loses to a writer that never yields, such as another etcd client.
  */
 const ignoredWaits = 5;
 /** A writer checks for a claim, in the background, once per this many writes of a key. */

@@ -231,6 +231,13 @@ describe('misuse', () => {
     expect(cluster.state).toEqual({});
   });
 
+  test('rejects a handle that does not tell its namespace', async () => {
+    const { cluster, client } = setup();
+    Object.assign(client.kv, { scope: undefined });
+    await expect(atomically(client, ({ include }) => include({ ops: [put] }))).rejects.toThrow('before 0.17.0');
+    expect(cluster.state).toEqual({});
+  });
+
   test('a read-only transaction throws TypeError', async () => {
     const reading = atomically(setup().client, ({ include }) => include({ compare: [] }), { readOnly: true });
     await expect(reading).rejects.toThrow(/readOnly has no commit/);

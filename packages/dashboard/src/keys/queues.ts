@@ -103,7 +103,7 @@ export interface ListedJob extends JobRecord {
   readonly entry?: PlainTxn['unchanged'][number];
   /** The worker of an active job. */
   readonly worker?: string;
-  /** When the attempt of an active job started. Workers of older releases do not store it. */
+  /** When the attempt of an active job started. The records of 0.12.0 and earlier lack it. */
   readonly startedAtMs?: number | undefined;
   readonly completion?: Completion;
 }

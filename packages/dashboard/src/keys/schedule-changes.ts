@@ -20,7 +20,7 @@ export async function requestRun(queue: QueueLocation): Promise<void> {
   const ranges = [{ key: queue.encode(keys.prefix + lastRunKey) }, { ...queue.under(processPrefix(keys)), limit: 1 }];
   const [record, process] = (await beforeAnyChange(readRanges(ranges))).map((range) => range?.kvs?.[0]);
   if (record === undefined) throw new RejectedError('the schedule does not exist');
-  // Older releases do not publish their options, and their handlers may not expect a retry.
+  // Without a process the options are unknown, and the handler may not expect a retry.
   const { attempts, backoffMs }: RetryOptions = process === undefined ? { attempts: 1 } : parse<RetryOptions>(process);
   // `crypto.randomUUID` is missing on pages without TLS.
   const id = `requested-${crypto.getRandomValues(new BigUint64Array(1))[0]!.toString(16)}`;

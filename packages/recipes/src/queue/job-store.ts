@@ -181,7 +181,7 @@ export class JobStore<Data> {
     const { id, stored } = claim;
     const ops = [...this.#endOps(claim), op.delete(keys.job(id))];
     if (stored.keepResultMs === undefined) return ops;
-    // A producer of 0.10.0 does not delete the result of an earlier job with the same id.
+    // A job that 0.10.0 stored may still have the result of an earlier job with the same id.
     if (result === undefined) return [...ops, op.delete(keys.result(id))];
     const record: StoredResult = { value: result.value, createRevision: claim.record.createRevision };
     const expiry = keys.expiry(this.#db.clock.wallMs() + stored.keepResultMs, id);

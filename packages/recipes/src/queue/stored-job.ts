@@ -66,7 +66,7 @@ export interface StoredCompletion<Data> extends StoredJob<Data> {
 /** The JSON value of `result/ID`. */
 export interface StoredResult {
   readonly value: unknown;
-  /** The revision that added the job. Workers of 0.10.0 omit it. */
+  /** The revision that added the job. The records of 0.10.0 lack it. */
   readonly createRevision?: number;
 }
 
@@ -98,7 +98,7 @@ export function encodeClaim(sequence: number, claimedAtMs: number): string {
   return `${sequence}@${Math.floor(claimedAtMs)}`;
 }
 
-/** Returns when a job was claimed, given the value of its active key. Workers up to 0.12.0 omit that. */
+/** Returns when a job was claimed, given the value of its active key. The keys of 0.12.0 and earlier lack that. */
 export function decodeClaimedAtMs(text: string): number | undefined {
   const [, time] = /^\d+@(\d+)$/.exec(text) ?? [];
   return time === undefined ? undefined : Number(time);

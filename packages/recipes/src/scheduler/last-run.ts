@@ -5,7 +5,7 @@ export const scheduleQueuePrefix = 'schedule:';
 /** The key of the record, relative to the prefix of that queue. */
 export const lastRunKey = 'last-run';
 
-/** Releases before 0.10.0 write only `dueMs` and `job`. All times are Unix milliseconds. */
+/** The records of releases before 0.10.0 have only `dueMs` and `job`. All times are Unix milliseconds. */
 export interface LastRun {
   /** Scheduled time of the last run, or when the current expression took effect. */
   readonly dueMs: number;

@@ -11,7 +11,7 @@ export function processPrefix(keys: QueueKeys): string {
 
 /**
  * Returns the prefixes that must be empty to remove a schedule. A process that is closing during a
- * run, or that has a release up to 0.11.0, only has a worker.
+ * run only has a worker.
  */
 export function inUsePrefixes(keys: QueueKeys): string[] {
   return [processPrefix(keys), keys.list('worker')];

@@ -1,5 +1,5 @@
 /**
- * Stores the deadline of a session as whitespace after its JSON, where earlier releases ignore it.
+ * Stores the deadline of a session as whitespace after its JSON, so that the value remains the session's JSON.
  * They can renew a session by moving it to another lease, so the trailer also names the lease to
  * which the deadline applies.
  */

@@ -7,11 +7,11 @@
  * | `session-user/USER/ID` | the session's generation if it has one, or `ended` after `endSessionsOf`; expires with the session |
  *
  * A request that started before a logout may store its session afterwards. Every write therefore
- * checks for the tombstone and for `ended`. Earlier releases read the tombstone as no session.
+ * checks for the tombstone and for `ended`.
  *
  * The deadline decides when a session expires, or the lease if an earlier release wrote it last. The
  * date in its stored cookie can be earlier: `touch` skips some writes, and releases before 0.12.0
- * renew only the lease. A past date therefore destroys a session only if the application assigned it.
+ * renewed only the lease. A past date therefore destroys a session only if the application assigned it.
  */
 
 import { inspect } from 'node:util';

@@ -22,11 +22,10 @@ export class Recipients {
 
   observe(message: Message, revision: number): void {
     const { MessageType } = library;
-    // Replicas of 0.12.0 do not announce when they subscribed.
-    const { type, uid, startRevision = revision } = message;
+    const { type, uid, startRevision } = message;
     if (type === MessageType.BROADCAST && message.data.requestId === this.#requestId) this.#revision = revision;
     else if (type === MessageType.INITIAL_HEARTBEAT) {
-      if (this.#revision !== undefined && startRevision >= this.#revision) this.#late.add(uid);
+      if (this.#revision !== undefined && startRevision! >= this.#revision) this.#late.add(uid);
     } else if (type === MessageType.BROADCAST_CLIENT_COUNT && message.data.requestId === this.#requestId) {
       this.#late.delete(uid);
       this.#responders.add(uid);

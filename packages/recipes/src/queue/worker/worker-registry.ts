@@ -11,8 +11,7 @@ export interface RankedWorker extends Omit<Registration, 'lease'> {
 export class WorkerRegistry<Data> {
   readonly #context: WorkerContext<Data>;
   readonly #session: WorkerSession<Data>;
-  /** Workers before version 0.12.0 have no registration. */
-  #workers: LiveMap<Registration | null> | undefined;
+  #workers: LiveMap<Registration> | undefined;
   /** Derived on demand, once per change. */
   #view: { ranking: RankedWorker[]; rank: number | undefined; own: Registration | undefined } | undefined;
 
@@ -78,20 +77,17 @@ export class WorkerRegistry<Data> {
     const { length } = this.#context.keys.list('worker');
     const ranking: RankedWorker[] = [];
     for (const [key, one] of this.#workers ?? [])
-      if (one !== null && one.slots > 0) ranking.push({ ...one, name: key.slice(length), lease: BigInt(one.lease) });
+      if (one.slots > 0) ranking.push({ ...one, name: key.slice(length), lease: BigInt(one.lease) });
     ranking.sort((a, b) => b.term - a.term || a.sinceMs - b.sinceMs || (a.name < b.name ? -1 : 1));
     const rank = ranking.findIndex(({ name }) => name === this.#session.name);
-    this.#view = { ranking, rank: rank < 0 ? undefined : rank, own: this.#workers?.get(this.#ownKey) ?? undefined };
+    this.#view = { ranking, rank: rank < 0 ? undefined : rank, own: this.#workers?.get(this.#ownKey) };
     return this.#view;
   }
 }
 
-function decodeRegistration(text: unknown): Registration | null {
-  try {
-    const { slots, term, sinceMs, lease }: Registration = JSON.parse(text as string);
-    const isValid = [slots, term, sinceMs].every(Number.isFinite) && /^-?\d+$/.test(lease);
-    return isValid ? { slots, term, sinceMs, lease } : null;
-  } catch {
-    return null;
-  }
+/** Throws for an invalid value, which the map then skips. */
+function decodeRegistration(text: unknown): Registration {
+  const { slots, term, sinceMs, lease }: Registration = JSON.parse(text as string);
+  if ([slots, term, sinceMs].every(Number.isFinite) && /^-?\d+$/.test(lease)) return { slots, term, sinceMs, lease };
+  throw new TypeError('not the registration of a worker');
 }
