@@ -83,7 +83,7 @@ export async function removeDeadJobs(queue: QueueLocation): Promise<number> {
 
 async function readWorker(queue: QueueLocation, name: string): Promise<WorkerRecord | undefined> {
   const { kvs: [kv] = [] } = await rangeReader()({ key: queue.encode(queue.keys.worker(name)) });
-  return kv && { name, value: toLossyText(fromBase64(kv.value)), lease: kv.lease ?? '0' };
+  return kv && { name, lease: kv.lease ?? '0' };
 }
 
 /** Resolves with false if a key has changed. */
