@@ -156,6 +156,15 @@ test.each([
   [{ inMemory: true, peerCertFile: 'c' }, 'open has no option "peerCertFile"; it belongs in cluster'],
   [{ ...peers, cluster: { members } }, 'https://127.0.0.1:1 needs peerCertFile and peerKeyFile'],
   [{ ...peers, cluster: { members, peerCertFile: 'c' } }, 'peerCertFile and peerKeyFile must be set together'],
+  [{ ...secure, certFile: 'c', keyFile: 'k', clientCertAuth: true }, 'clientCertAuth needs trustedCaFile'],
+  [
+    { ...peers, cluster: { members, peerCertFile: 'c', peerKeyFile: 'k', peerCertAllowedCn: ['a'] } },
+    'peerCertAllowedCn has no effect without peerTrustedCaFile',
+  ],
+  [
+    { ...peers, cluster: { members: { a: 'http://127.0.0.1:1' }, peerTrustedCaFile: 'ca' } },
+    'peerTrustedCaFile has no effect without peerCertFile and peerKeyFile',
+  ],
   [{ ...peers, cluster: { members, certFile: 'c' } }, 'cluster has no option "certFile"; it belongs at the top level'],
 ])('open(%j) rejects and names the invalid option', async (options, message) => {
   const rejected = open(options as unknown as OpenOptions);
