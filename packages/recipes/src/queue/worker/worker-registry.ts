@@ -11,7 +11,11 @@ export interface RankedWorker extends Omit<Registration, 'lease'> {
 export class WorkerRegistry<Data> {
   readonly #context: WorkerContext<Data>;
   readonly #session: WorkerSession<Data>;
-  #workers: LiveMap<Registration> | undefined;
+  /**
+   * Null stands for a value that is no registration, such as the empty one in data of 0.11.0 and earlier.
+   * Its key must still be followed, because only its expiry triggers the recovery of that worker's jobs.
+   */
+  #workers: LiveMap<Registration | null> | undefined;
   /** Derived on demand, once per change. */
   #view: { ranking: RankedWorker[]; rank: number | undefined; own: Registration | undefined } | undefined;
 
@@ -77,17 +81,20 @@ export class WorkerRegistry<Data> {
     const { length } = this.#context.keys.list('worker');
     const ranking: RankedWorker[] = [];
     for (const [key, one] of this.#workers ?? [])
-      if (one.slots > 0) ranking.push({ ...one, name: key.slice(length), lease: BigInt(one.lease) });
+      if (one !== null && one.slots > 0) ranking.push({ ...one, name: key.slice(length), lease: BigInt(one.lease) });
     ranking.sort((a, b) => b.term - a.term || a.sinceMs - b.sinceMs || (a.name < b.name ? -1 : 1));
     const rank = ranking.findIndex(({ name }) => name === this.#session.name);
-    this.#view = { ranking, rank: rank < 0 ? undefined : rank, own: this.#workers?.get(this.#ownKey) };
+    this.#view = { ranking, rank: rank < 0 ? undefined : rank, own: this.#workers?.get(this.#ownKey) ?? undefined };
     return this.#view;
   }
 }
 
-/** Throws for an invalid value, which the map then skips. */
-function decodeRegistration(text: unknown): Registration {
-  const { slots, term, sinceMs, lease }: Registration = JSON.parse(text as string);
-  if ([slots, term, sinceMs].every(Number.isFinite) && /^-?\d+$/.test(lease)) return { slots, term, sinceMs, lease };
-  throw new TypeError('not the registration of a worker');
+function decodeRegistration(text: unknown): Registration | null {
+  try {
+    const { slots, term, sinceMs, lease }: Registration = JSON.parse(text as string);
+    const isValid = [slots, term, sinceMs].every(Number.isFinite) && /^-?\d+$/.test(lease);
+    return isValid ? { slots, term, sinceMs, lease } : null;
+  } catch {
+    return null;
+  }
 }

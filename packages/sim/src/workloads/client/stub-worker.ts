@@ -15,12 +15,11 @@ export interface StubJob {
 /** Adds a job that a new worker has claimed, unless the queue is paused. Returns the worker's lease. */
 export async function startStubWorker(space: Namespace, { name, attempts, backoffMs }: StubJob): Promise<bigint> {
   const { id: lease } = await space.lease.grant(2);
-  const registration = JSON.stringify({ slots: 0, term: 0, sinceMs: 0, lease: `${lease}` });
   const record = JSON.stringify({ data: name, priority: 0, attempts, backoffMs, failed: 0, place: '' });
   await space.kv.txn({
     compare: [compare.version(`${queuePrefix}paused`, '=', 0)],
     success: [
-      op.put(`${queuePrefix}worker/${name}`, registration, { lease }),
+      op.put(`${queuePrefix}worker/${name}`, '', { lease }),
       op.put(`${queuePrefix}job/${name}`, record),
       op.put(`${queuePrefix}active/${name}/${name}`, ''),
     ],
