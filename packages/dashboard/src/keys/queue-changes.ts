@@ -3,7 +3,7 @@ import { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRe
 import { call, GatewayError, rangeReader } from '../api/gateway.ts';
 import { numberOf, type TxnResponse } from '../api/messages.ts';
 import { beforeAnyChange, errorOfSteps, RejectedError } from '../api/outcome.ts';
-import { fromBase64, fromText, toBase64, toLossyText } from '../text/bytes.ts';
+import { fromBase64, fromText, toBase64 } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
 import { type JobRecord, jobPageSize, type ListedJob, type QueueLocation, recordOf } from './queues.ts';
 

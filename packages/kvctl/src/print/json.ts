@@ -46,7 +46,7 @@ export function jsonPrinter(output: Output): Printer {
     },
     standbyStatus: (status) => plain({ ...status, settings: settingsJson(status.settings) }),
     standbyOverview: ({ groups, machines }) =>
- plain({ groups: groups.map(summaryJson), machines: machines.map(summaryJson) }),
+      plain({ groups: groups.map(summaryJson), machines: machines.map(summaryJson) }),
     standbyMove: plain,
     standbyActive: plain,
     standbyOrder: plain,

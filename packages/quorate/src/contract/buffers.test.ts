@@ -58,7 +58,9 @@ type Instances = {
 type Method =
   | Exclude<TakingBytes<Exports, ''>, 'Client' | 'grpcTransport'>
   | Exclude<Members<Exports>, 'LiveMap.open'>
-  | Members<Omit<Instances, 'Values'> & { Values: api.Values<Uint8Array>; Atomic: Omit<api.AtomicTransaction, 'include'> }>
+  | Members<
+      Omit<Instances, 'Values'> & { Values: api.Values<Uint8Array>; Atomic: Omit<api.AtomicTransaction, 'include'> }
+    >
   | `Atomic.${TakingBytes<api.AtomicTransaction['text'], 'text.'>}`
   | `rpc.${Members<api.Stubs>}`;
 
