@@ -1,15 +1,8 @@
 import { readFileSync } from 'node:fs';
-import {
-  Authentication,
-  type Codec,
-  CompactionRequest,
-  InternalRaftRequest,
-  MemberRecord,
-  PutRequest,
-} from '@quorate/proto';
+import { type Codec, CompactionRequest, InternalRaftRequest, MemberRecord } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { type Feature, isAtLeast, newFields, release, versionFor } from './features.ts';
-import { logFieldsOf050, logKindsOf050 } from './testing/log-fields.ts';
+import { type Feature, isAtLeast, newFields, oldestPeerVersion, release, versionFor } from './features.ts';
+import { oldestLogFields, oldestRequestFields } from './testing/log-fields.ts';
 
 test('compares versions numerically and treats a missing version as 0.1.0', () => {
   expect(isAtLeast('0.10.0', '0.9.3')).toBe(true);
@@ -32,43 +25,19 @@ test('a request requires the highest version among the features it uses', () => 
   expect([1, 2, 3, 4].map(needs)).toEqual([undefined, '0.2.0', '0.9.0', '0.10.0']);
 });
 
-test('auth requests require 0.3.0, and key requests do not', () => {
-  const needs = (fields: Partial<InternalRaftRequest>): string | undefined =>
-    versionFor(InternalRaftRequest.create(fields), release.features);
-  expect(needs({ authRoleAdd: { name: 'r' } })).toBe('0.3.0');
-  expect(needs({ authenticate: Authentication.create() })).toBe('0.3.0');
-  expect(needs({ put: PutRequest.create() })).toBeUndefined();
-});
-
-test('every request kind added after 0.1.0 declares its version', () => {
-  const ofFirstVersion = [
-    ...['range', 'put', 'deleteRange', 'txn', 'compaction', 'leaseGrant', 'leaseRevoke', 'leaseCheckpoint', 'alarm'],
-    ...['clusterVersionSet', 'memberAttributesSet', 'downgradeInfoSet'],
-  ];
-  const withoutVersion = InternalRaftRequest.fields
-    .filter(({ property }) => property !== 'header' && !ofFirstVersion.includes(property))
-    .filter(({ property, message }) => {
-      const request = InternalRaftRequest.create({ [property]: message!().create() });
-      return versionFor(request, release.features) === undefined;
-    })
-    .map(({ property }) => property);
-  expect(withoutVersion).toEqual([]);
-});
-
-test('request kinds added after 0.5.0 declare a version above 0.5.0', () => {
-  const later = InternalRaftRequest.fields.filter(({ property }) => !logKindsOf050.includes(property));
-  for (const { property, message } of later) {
+test('a request kind declares a version exactly if the oldest peer does not know it', () => {
+  for (const { property, message } of InternalRaftRequest.fields) {
     const since = versionFor(InternalRaftRequest.create({ [property]: message!().create() }), release.features);
-    expect(isAtLeast('0.5.0', since ?? '0.1.0'), property).toBe(false);
+    expect(isAtLeast(oldestPeerVersion, since ?? oldestPeerVersion), property).toBe(
+      oldestRequestFields.includes(property),
+    );
   }
 });
 
-test('every log field added after 0.5.0 declares its version', () => {
+test('every log field that the oldest peer does not know declares its version', () => {
   const later = [...loggedMessages()].flatMap(({ name, fields }) => {
     // A new message inherits the version of its request kind.
-    const known = logFieldsOf050[name]?.split(' ');
-    // The request ID is the only field of a request that is neither its header nor a kind.
-    if (name === InternalRaftRequest.name) return [`${name}.request_id`];
+    const known = oldestLogFields[name]?.split(' ');
     return known === undefined
       ? []
       : fields.filter((one) => !known.includes(one.name)).map((one) => `${name}.${one.name}`);

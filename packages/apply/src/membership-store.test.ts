@@ -4,7 +4,7 @@ import { type Codec, KvError, type KvErrorCode, Member, MemberAttributesSet, Mem
 import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { MembershipChange } from './membership-change.ts';
-import { MembershipStore, withHistoryMark, withNewClusterMark } from './membership-store.ts';
+import { MembershipStore, withHistoryMark } from './membership-store.ts';
 import { dump, emptyBackend } from './testing/test-state-machine.ts';
 
 const record = (id: bigint, more: Partial<MemberRecord> = {}): MemberRecord =>
@@ -130,14 +130,6 @@ test.each([
   expect(withHistoryMark(clusterVersion, members)).toBe(to);
   members.setClusterVersion(to);
   expect(MembershipStore.open(backend)).toMatchObject({ clusterVersion, hasLegacyHistory });
-});
-
-test('a member that replays the log learns that the cluster is new', () => {
-  members.setClusterVersion('3.7.0');
-  expect(members.isNewCluster).toBe(false);
-  members.setClusterVersion(withNewClusterMark('3.7.0'));
-  const expected = { isNewCluster: true, clusterVersion: '3.7.0', neededVersion: '0.1.0', hasLegacyHistory: false };
-  expect(MembershipStore.open(backend)).toMatchObject(expected);
 });
 
 describe('the minimum kvd version', () => {

@@ -8,8 +8,8 @@
  * |---|---|---|
  * | `members` | id in hex, as etcd prints it | internalpb.MemberRecord |
  * | `members_removed` | id in hex | `removed` |
- * | `cluster` | `clusterVersion` | cluster version and minimum kvd version: `3.6.0+kvd.0.2.0` |
- * | `cluster` | `neededVersion` | minimum kvd version; absent while it is 0.1.0 |
+ * | `cluster` | `clusterVersion` | cluster version and minimum kvd version: `3.7.0+kvd.0.17.0` |
+ * | `cluster` | `neededVersion` | minimum kvd version; absent in data that allows 0.1.0 |
  * | `cluster` | `downgrade` | JSON, as in etcd: `{"target-version":"3.5.0","enabled":true}` |
  *
  * The minimum kvd version is stored twice because 0.1.0 writes the first row verbatim and does not
@@ -17,20 +17,17 @@
  * its store is corrupt.
  *
  * A cluster upgraded from a release before 0.5.0 has `-history` after its version: `3.7.0-history`.
- * Every release parses and replicates that as a semver prerelease tag, so it needs no feature gate.
- *
- * The first version of a new cluster states the minimum explicitly: `3.7.0+kvd.0.1.0`. That changes
- * nothing for older releases, and gives the `createdBy` row to members that replay the log.
  */
 import { type Backend, type Bucket, buckets, type Row, requireMinimumVersion } from '@quorate/backend';
 import { CorruptionError, formatId, type MemberId, parseId, UnsupportedError, unreachable } from '@quorate/base';
 import { DowngradeInfo, KvError, Member, MemberAttributesSet, MemberRecord } from '@quorate/proto';
 import { firstVersion, isAtLeast, release } from './features.ts';
 import type { MembershipChange } from './membership-change.ts';
-import { createdByKey } from './write-sessions.ts';
 
 export const clusterVersionKey = 'clusterVersion';
 export const neededVersionKey = 'neededVersion';
+/** The `meta` row with the version that bootstrapped the cluster. Only initial members write it. */
+export const createdByKey = 'createdBy';
 /**
  * Separates the cluster version from the minimum kvd version. Semver comparisons ignore everything
  * after the plus sign.
@@ -164,7 +161,7 @@ export class MembershipStore {
     return this.#backend.get(buckets.meta, createdByKey) !== undefined;
   }
 
-  /** Minimum kvd version required by the features that the cluster uses. Never decreases. */
+  /** Minimum kvd version of every member, and of a program that opens this store. Never decreases. */
   get neededVersion(): string {
     return this.#neededVersion;
   }
@@ -239,8 +236,6 @@ export class MembershipStore {
    */
   setClusterVersion(decided: string): void {
     const [version, needed = firstVersion] = splitVersion(decided);
-    if (decided === withNewClusterMark(version!))
-      this.#backend.put(buckets.meta, createdByKey, Buffer.from(this.#ownVersion));
     if (!isAtLeast(this.#neededVersion, needed)) {
       this.#requireVersion(needed);
       this.#neededVersion = needed;
@@ -310,11 +305,6 @@ export class MembershipStore {
 /** Appends the minimum kvd version to a cluster version. */
 export function withNeeded(clusterVersion: string, needed: string): string {
   return needed === firstVersion ? clusterVersion : `${clusterVersion}${neededMark}${needed}`;
-}
-
-/** The first version of a cluster that has no older release to roll back to. */
-export function withNewClusterMark(clusterVersion: string): string {
-  return `${clusterVersion}${neededMark}${firstVersion}`;
 }
 
 /** The cluster version to propose so that `hasLegacyHistory` of `members` is preserved. */

@@ -6,7 +6,7 @@
 import type { InternalRaftRequest } from '@quorate/proto';
 import { leaseGrantCost, putCost, txnCost } from '@quorate/quota';
 
-/** A feature added after 0.1.0: its display name and the first kvd version that supports it. */
+/** A gated feature: its display name and the first kvd version that supports it. */
 export interface FeatureInfo {
   readonly name: string;
   readonly since: string;
@@ -33,9 +33,6 @@ export interface RequestKind {
   readonly requires: FeatureInfo | undefined;
 }
 
-const usersAndRoles: FeatureInfo = { name: 'users and roles', since: '0.3.0' };
-export const exactlyOnceWrites: FeatureInfo = { name: 'exactly-once writes', since: '0.10.0' };
-
 type Cost = RequestKind['cost'];
 const free: Cost = () => 0;
 
@@ -51,7 +48,7 @@ function cluster(op: string): RequestKind {
 
 /** Declares a request that changes users or roles. */
 function account(op: string): RequestKind {
-  return { ...cluster(op), authorizeOnApply: 'administer', requires: usersAndRoles };
+  return { ...cluster(op), authorizeOnApply: 'administer' };
 }
 
 /**
@@ -73,9 +70,9 @@ const kinds = {
   memberAttributesSet: cluster('ClusterMemberAttrSet'),
   clusterVersionSet: cluster('ClusterVersionSet'),
   downgradeInfoSet: cluster('DowngradeInfoSet'),
-  sessionOpen: { ...cluster('SessionOpen'), requires: exactlyOnceWrites },
-  sessionExpiry: { ...cluster('SessionExpiry'), requires: exactlyOnceWrites },
-  authenticate: { ...cluster('Authenticate'), requires: usersAndRoles },
+  sessionOpen: cluster('SessionOpen'),
+  sessionExpiry: cluster('SessionExpiry'),
+  authenticate: cluster('Authenticate'),
   authEnable: account('AuthEnable'),
   authDisable: account('AuthDisable'),
   authUserAdd: account('AuthUserAdd'),

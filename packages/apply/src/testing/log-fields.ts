@@ -1,8 +1,8 @@
 /**
- * The fields of all log messages as of kvd 0.5.0. Never extend this list: tests treat any field
- * missing from it as newer.
+ * The fields of all log messages as of `oldestPeerVersion`. Extend this list only when that version
+ * is raised: tests treat any field missing from it as newer.
  */
-export const logFieldsOf050: Readonly<Record<string, string>> = {
+export const oldestLogFields: Readonly<Record<string, string>> = {
   'internalpb.RequestHeader': 'id username auth_revision proposer leader_term',
   'etcdserverpb.RangeRequest':
     'key range_end limit revision sort_order sort_target serializable keys_only count_only min_mod_revision max_mod_revision min_create_revision max_create_revision',
@@ -30,15 +30,19 @@ export const logFieldsOf050: Readonly<Record<string, string>> = {
   'authpb.Permission': 'permType key range_end',
   'etcdserverpb.AuthRoleRevokePermissionRequest': 'role key range_end',
   'internalpb.ClusterVersionSet': 'version',
-  'internalpb.MemberAttributesSet': 'member_id name client_urls incarnation',
+  'internalpb.MemberAttributesSet': 'member_id name client_urls incarnation local_reads',
   'internalpb.DowngradeInfoSet': 'enabled target_version',
-  'internalpb.MemberRecord': 'id name peer_urls client_urls is_learner is_promote proposer learners_max incarnation',
+  'internalpb.MemberRecord':
+    'id name peer_urls client_urls is_learner is_promote proposer learners_max incarnation local_reads',
+  'internalpb.RequestId': 'session secret slot sequence attempt is_over_quota',
+  'internalpb.SessionRecord': 'username secret bytes_max',
+  'internalpb.SessionExpiry': 'index',
 };
 
-/** The request kinds that kvd 0.5.0 supports. */
-export const logKindsOf050: readonly string[] = [
+/** The fields of InternalRaftRequest as of `oldestPeerVersion`. */
+export const oldestRequestFields: readonly string[] = [
   'header range put deleteRange txn compaction leaseGrant leaseRevoke alarm leaseCheckpoint authEnable',
   'authDisable authenticate authUserAdd authUserDelete authUserChangePassword authUserGrantRole',
   'authUserRevokeRole authRoleAdd authRoleDelete authRoleGrantPermission authRoleRevokePermission',
-  'clusterVersionSet memberAttributesSet downgradeInfoSet',
+  'clusterVersionSet memberAttributesSet downgradeInfoSet sessionOpen sessionExpiry requestId',
 ].flatMap((line) => line.split(' '));

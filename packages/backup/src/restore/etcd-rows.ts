@@ -3,7 +3,7 @@
  * export for Maintenance.Snapshot.
  */
 
-import { clusterVersionKey, consistentIndexRow, createdByKey, neededVersionKey, withNeeded } from '@quorate/apply';
+import { clusterVersionKey, consistentIndexRow, neededVersionKey, withNeeded } from '@quorate/apply';
 import { type Bucket, buckets, type Row } from '@quorate/backend';
 import { type ClusterId, CorruptionError, type Key, type MemberId } from '@quorate/base';
 import { compactionMarks, parseRowKey, sealRecord } from '@quorate/mvcc';
@@ -71,8 +71,6 @@ export class EtcdRowConverter implements EtcdMetadata {
     if (name === buckets.key.name) return this.#version(key, value);
     if (name === buckets.meta.name) return this.#meta(key, value);
     if (name === buckets.members.name) this.members.push(memberOf(key, value));
-    if (name === buckets.cluster.name && key === createdByKey)
-      return { bucket: buckets.meta, key, value: Buffer.from(value) };
     if (name === buckets.cluster.name && key === neededVersionKey) this.#neededVersion = value.toString();
     if (name === buckets.cluster.name && key === fleetIdKey && value.length === 8)
       this.fleetId = value.readBigUInt64BE();

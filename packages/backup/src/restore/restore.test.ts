@@ -104,8 +104,8 @@ describe('restored directory', { timeout: 60_000 }, () => {
       ),
     );
     expect(list.removedIds()).toEqual([]);
-    // The cluster version is negotiated again, as after a bootstrap.
-    expect(list.clusterVersion).toBeUndefined();
+    // The old cluster's version is not kept.
+    expect(list.clusterVersion).toBe('3.7.0');
     expect(store.range(buckets.alarm, { from: '' })).toEqual([]);
   });
 
@@ -132,16 +132,11 @@ describe('restored directory', { timeout: 60_000 }, () => {
     expect(await idAt(1e12)).not.toBe(await idAt(1e12 + 1_000));
   });
 
-  test('keeps the minimum kvd version of the old cluster', async () => {
+  test.each(['0.1.0', '0.10.0', '0.17.0'])('requires kvd 0.17.0 if the old cluster required %s', async (needed) => {
     const old = await storeWithoutUsers();
-    MembershipStore.open(old).setClusterVersion(withNeeded('3.6.0', '0.2.0'));
+    MembershipStore.open(old).setClusterVersion(withNeeded('3.7.0', needed));
     const { store } = await restore(await backupOf(old));
-    expect(MembershipStore.open(store).neededVersion).toBe('0.2.0');
-  });
-
-  test('requires a kvd version with auth support if the backup has users', async () => {
-    const { store } = await restore(await backupOf(await oldStore()));
-    expect(MembershipStore.open(store).neededVersion).toBe('0.3.0');
+    expect(MembershipStore.open(store)).toMatchObject({ neededVersion: '0.17.0', hasLegacyHistory: false });
   });
 
   test.each([

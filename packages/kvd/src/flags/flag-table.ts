@@ -202,17 +202,19 @@ export const flagTable = {
   ),
   exactlyOnce: memberFlag(
     'exactlyOnce',
-    (group, value, help) => choice(group, ['auto', 'on', 'off'], help, value),
+    (group, value, help) => {
+      const flag = choice(group, ['on', 'auto', 'off'], help, value);
+      return { ...flag, parse: (given) => (flag.parse(given) === 'off' ? 'off' : 'on') };
+    },
     'Clustering',
-    "Let quorate clients retry writes safely. 'auto' does so in new clusters. 'on' also does in upgraded and " +
-      'imported clusters, which then cannot be rolled back to a release without this flag.',
+    "Let quorate clients retry writes safely, unless this is 'off'.",
   ),
   localReads: memberFlag(
     'localReads',
     bool,
     'Clustering',
     'Serve linearizable reads from local state under a read lease. Writes then wait for this member, and for up to ' +
-      '600 ms if it fails. The cluster can no longer be rolled back to a release without this flag.',
+      '600 ms if it fails.',
   ),
   preVote: memberFlag(
     'preVote',

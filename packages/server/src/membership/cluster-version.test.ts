@@ -65,7 +65,7 @@ test('a new leader immediately proposes the cluster version once, bound to its t
   listeners[0]!(1n);
   tick();
   expect(proposed).toHaveLength(1);
-  expect(applied()).toEqual(['3.7.0 in term 7']);
+  expect(applied()).toEqual(['3.7.0+kvd.0.17.0 in term 7']);
   tick();
   expect(proposed).toEqual([]);
 });
@@ -79,13 +79,6 @@ test('marks legacy history that is found only in the entries of earlier terms', 
   live.appliedIndex = 5;
   tick();
   expect(applied()).toEqual(['3.7.0-history in term 7']);
-});
-
-test('the first version tells joining members that the cluster is new', () => {
-  const { members, tick, applied } = setUp();
-  members.isNewCluster = true;
-  tick();
-  expect(applied()).toEqual(['3.7.0+kvd.0.1.0 in term 7']);
 });
 
 test.each([
@@ -123,7 +116,7 @@ test('retries a rejected cluster version proposal', () => {
   tick();
   proposed.splice(0)[0]!.done(new KvError('leaderChanged'), Buffer.alloc(0));
   tick();
-  expect(applied()).toEqual(['3.7.0 in term 7']);
+  expect(applied()).toEqual(['3.7.0+kvd.0.17.0 in term 7']);
 });
 
 test('raises the cluster version once all members report a higher version', () => {

@@ -7,8 +7,8 @@ import { expect, test } from 'vitest';
 import { FeatureGate } from './feature-gate.ts';
 
 const release: Release = {
-  version: '0.2.0',
-  features: [{ name: 'compactions', since: '0.2.0', isIn: ({ compaction }) => compaction !== undefined }],
+  version: '9.2.0',
+  features: [{ name: 'compactions', since: '9.2.0', isIn: ({ compaction }) => compaction !== undefined }],
 };
 const compaction = InternalRaftRequest.create({ compaction: CompactionRequest.create({ revision: 1 }) });
 const alarm = InternalRaftRequest.create({ alarm: AlarmRequest.create() });
@@ -48,10 +48,10 @@ async function setUp({ clusterVersion = '3.6.0', peerVersion = '3.6.0' } = {}) {
 
 test('rejects a new request type, naming the blocking members, until all voters and learners are connected and support it', async () => {
   const { gate, programs, done } = await setUp();
-  const needs = 'etcdserver: not capable: all members must have kvd 0.2.0 or later; ';
-  programs.set(2n, '');
-  await expect(gate.admit(compaction)).rejects.toEqual(new StatusError(9, `${needs}two has 0.1.0, 3 is not connected`));
-  programs.set(2n, '0.2.0');
+  const needs = 'etcdserver: not capable: all members must have kvd 9.2.0 or later; ';
+  programs.set(2n, '9.1.0');
+  await expect(gate.admit(compaction)).rejects.toEqual(new StatusError(9, `${needs}two has 9.1.0, 3 is not connected`));
+  programs.set(2n, '9.2.0');
   await expect(gate.admit(compaction)).rejects.toEqual(new StatusError(9, `${needs}3 is not connected`));
   expect(() => gate.check(compaction)).toThrow(new KvError('notCapable'));
   expect(done).toEqual([]);
@@ -61,10 +61,10 @@ test('rejects a new request type, naming the blocking members, until all voters 
 
 test('the first use of a feature durably raises the minimum version once, which still holds while members are down', async () => {
   const { gate, programs, done, members } = await setUp();
-  for (const id of [2n, 3n]) programs.set(id, '0.3.0');
+  for (const id of [2n, 3n]) programs.set(id, '9.3.0');
   await gate.admit(compaction);
-  expect(done).toEqual(['3.6.0+kvd.0.2.0', 'durable']);
-  expect(members.neededVersion).toBe('0.2.0');
+  expect(done).toEqual(['3.6.0+kvd.9.2.0', 'durable']);
+  expect(members.neededVersion).toBe('9.2.0');
   programs.clear();
   await gate.admit(compaction);
   gate.check(compaction);
@@ -72,12 +72,26 @@ test('the first use of a feature durably raises the minimum version once, which 
 });
 
 test.each([
-  ['', '3.7.0+kvd.0.2.0'],
-  ['3.6.0', '3.7.0-history+kvd.0.2.0'],
-  ['3.7.0', '3.7.0+kvd.0.2.0'],
+  ['', '3.7.0+kvd.9.2.0'],
+  ['3.6.0', '3.7.0-history+kvd.9.2.0'],
+  ['3.7.0', '3.7.0+kvd.9.2.0'],
 ])("cannot undo the leader's pending increase of the cluster version '%s'", async (clusterVersion, proposed) => {
   const { gate, programs, done } = await setUp({ clusterVersion, peerVersion: '3.7.4' });
-  for (const id of [2n, 3n]) programs.set(id, '0.3.0');
+  for (const id of [2n, 3n]) programs.set(id, '9.3.0');
   await gate.admit(compaction);
   expect(done).toEqual([proposed, 'durable']);
+});
+
+test.each([
+  ['', ['3.7.0+kvd.0.17.0']],
+  ['3.7.0+kvd.0.10.0', ['3.7.0+kvd.0.17.0']],
+  ['3.6.0', ['3.7.0-history+kvd.0.17.0']],
+  ['3.7.0-history+kvd.0.3.0', ['3.7.0-history+kvd.0.17.0']],
+  ['3.7.0+kvd.0.17.0', []],
+  ['3.7.0+kvd.9.2.0', []],
+])("raises '%s' to the oldest peer version once, although members are down", async (clusterVersion, proposed) => {
+  const { gate, done } = await setUp({ clusterVersion, peerVersion: '3.7.4' });
+  await gate.requireOldestPeerVersion();
+  await gate.requireOldestPeerVersion();
+  expect(done).toEqual(proposed);
 });

@@ -4,11 +4,14 @@
  * raises the cluster's minimum version, which is replicated state. From then on, older members are
  * rejected and told which version to install. Raising it on demand keeps a rollback possible until
  * a new feature is used.
+ *
+ * Invariant: a member finishes its startup only once the minimum version is at least
+ * `oldestPeerVersion`. Whatever that release knows therefore needs no gate.
  */
 import {
   type ApplyResult,
-  firstVersion,
   isAtLeast,
+  oldestPeerVersion,
   type Release,
   release,
   versionFor,
@@ -44,15 +47,10 @@ export class FeatureGate {
     this.#options = options;
   }
 
-  /** Whether the cluster's minimum version supports `request`. */
-  isKnown(request: InternalRaftRequest): boolean {
-    const needed = versionFor(request, this.#release.features);
-    return needed === undefined || this.isAgreed(needed);
-  }
-
   /** Throws KvError notCapable if `request` needs a feature that {@link admit} has not enabled. */
   check(request: InternalRaftRequest): void {
-    if (!this.isKnown(request)) throw new KvError('notCapable');
+    const needed = versionFor(request, this.#release.features);
+    if (needed !== undefined && !this.isAgreed(needed)) throw new KvError('notCapable');
   }
 
   /**
@@ -61,11 +59,7 @@ export class FeatureGate {
    */
   async admit(request: InternalRaftRequest): Promise<void> {
     const needed = versionFor(request, this.#release.features);
-    if (needed === undefined) return;
-    if (request.requestId === undefined) return this.agreeOn(needed);
-    // An ID from another cluster, or from before a restore, must not enable the feature.
-    await caughtUp(this.#options.reads);
-    if (!this.isAgreed(needed)) throw new KvError('requestIdExpired');
+    if (needed !== undefined) await this.agreeOn(needed);
   }
 
   /**
@@ -89,28 +83,30 @@ export class FeatureGate {
    * requests, such as a new format. Rejects with StatusError FAILED_PRECONDITION, naming the
    * members that are too old, or with KvError if the cluster is unavailable.
    */
-  async agreeOn(needed: string, logLevel: 'info' | 'warn' = 'warn'): Promise<void> {
+  async agreeOn(needed: string): Promise<void> {
     const options = this.#options;
     if (this.isAgreed(needed)) return;
     await caughtUp(this.#options.reads);
     if (this.isAgreed(needed)) return;
     this.#assertAllSupport(needed);
-    options.runtime.logger[logLevel](
+    options.runtime.logger.warn(
       'enabling a feature that raises the minimum kvd version; older members can no longer join the cluster',
-      {
-        needed,
-      },
+      { needed },
     );
-    const { members } = options.state();
-    // The entry also sets the cluster version, and the leader's proposal of a higher one may be in
-    // flight. All members are connected, so this member reaches the same decision as the leader.
-    const versions = clusterVersionsOf(members, options.memberId, options.runtime.peers);
-    const version = withNeeded(withHistoryMark(decideClusterVersion(versions) ?? versions.cluster!, members), needed);
-    const outcome = await this.propose(InternalRaftRequest.create({ clusterVersionSet: { version } }));
-    if (outcome instanceof KvError) throw outcome;
+    await this.#raiseTo(needed);
     // An older kvd started on this directory must see the minimum version before any data that it
     // cannot read.
     await options.state().commits.commitDurably();
+  }
+
+  /**
+   * Raises the minimum version of a cluster that an earlier release has left below
+   * `oldestPeerVersion`. Absent members do not prevent that, because older ones are refused anyway.
+   * It does not wait for a commit of the store, so that a member can start on a full disk. The
+   * caller must have caught up. Rejects with KvError if the cluster is unavailable.
+   */
+  async requireOldestPeerVersion(): Promise<void> {
+    if (!this.isAgreed(oldestPeerVersion)) await this.#raiseTo(oldestPeerVersion);
   }
 
   /** Whether the cluster's minimum kvd version is at least `needed`. */
@@ -125,6 +121,17 @@ export class FeatureGate {
     return this.#options.runtime.release ?? release;
   }
 
+  async #raiseTo(needed: string): Promise<void> {
+    const { memberId, runtime, state } = this.#options;
+    const { members } = state();
+    // The entry also sets the cluster version, and the leader's proposal of a higher one may be in
+    // flight. If this entry undoes that, because a member is not connected here, the leader repeats it.
+    const versions = clusterVersionsOf(members, memberId, runtime.peers);
+    const version = withNeeded(withHistoryMark(decideClusterVersion(versions) ?? versions.cluster!, members), needed);
+    const outcome = await this.propose(InternalRaftRequest.create({ clusterVersionSet: { version } }));
+    if (outcome instanceof KvError) throw outcome;
+  }
+
   #assertAllSupport(needed: string): void {
     const { memberId, runtime, state } = this.#options;
     const behind = state()
@@ -133,8 +140,7 @@ export class FeatureGate {
       .map((member) => ({ member, program: runtime.peers.programOf(member.id) }))
       .filter(({ program }) => program === undefined || !isAtLeast(program, needed))
       .map(
-        ({ member, program }) =>
-          `${nameOf(member)} ${program === undefined ? 'is not connected' : `has ${program || firstVersion}`}`,
+        ({ member, program }) => `${nameOf(member)} ${program === undefined ? 'is not connected' : `has ${program}`}`,
       );
     if (behind.length === 0) return;
     throw new StatusError(

@@ -1,8 +1,7 @@
 import type { ApplyResult } from '@quorate/apply';
-import { type MemberId, StorageError, silentLogger } from '@quorate/base';
+import { Deferred, type MemberId, StorageError, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { type InternalRaftRequest, KvError, MemberAttributesSet } from '@quorate/proto';
-import { StatusError } from '@quorate/rpc';
 import { expect, test } from 'vitest';
 import type { ReadDone } from '../consensus/read-index.ts';
 import { leadershipOfFirst } from '../testing/leadership.ts';
@@ -11,7 +10,7 @@ import { publish } from './publish.ts';
 const timeoutMs = 7_000;
 const applied = { response: Buffer.alloc(0) } as unknown as ApplyResult;
 
-function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
+function setUp({ stored = [] as boolean[], raises = [] as Deferred<void>[] } = {}) {
   const clock = new ManualClock();
   const connectedSinceMs = (_peer: MemberId): undefined => undefined;
   const leadership = leadershipOfFirst(clock, connectedSinceMs);
@@ -21,10 +20,8 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
     readonly reject: (reason: Error) => void;
   }[] = [];
   const ticks: (() => void)[] = [];
-  const urls = (): unknown => proposed.at(-1)!.request.memberAttributesSet?.clientUrls;
   const state = { stopping: false, done: false, isStored: false };
   const reads: ReadDone[] = [];
-  const warnings: unknown[] = [];
   const fatal: unknown[] = [];
   const attributes = MemberAttributesSet.create({ memberId: 1n, name: 'a', clientUrls: ['http://a'] });
   const done = publish({
@@ -33,8 +30,7 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
     leadership,
     features: {
       propose: (request) => new Promise((respond, reject) => proposed.push({ request, respond, reject })),
-      // The membership has no client URLs yet.
-      isKnown: ({ memberAttributesSet }) => memberAttributesSet?.clientUrls.length === 0,
+      requireOldestPeerVersion: () => raises.shift()?.promise ?? Promise.resolve(),
     },
     reads: { confirm: (read) => reads.push(read) },
     isStored: () => stored.shift() ?? state.isStored,
@@ -43,11 +39,10 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
     stopping: () => state.stopping,
     logger: silentLogger,
     onFatal: (error) => fatal.push(error),
-    notices: { warn: (_message, fields) => warnings.push(fields) },
   }).then(() => {
     state.done = true;
   });
-  return { clock, leadership, proposed, reads, urls, ticks, state, warnings, fatal, done };
+  return { clock, leadership, proposed, reads, ticks, state, fatal, done };
 }
 
 /** Flushes pending promise callbacks. */
@@ -130,34 +125,24 @@ test('retries a rejected proposal after a delay until the member stops', async (
   await done;
 });
 
-test('defers attributes that older members do not support, without delaying startup', async () => {
-  const { clock, leadership, proposed, urls, ticks, state, done } = setUp();
+test('resolves only once the minimum version is raised, and retries that', async () => {
+  const [rejected, accepted] = [new Deferred<void>(), new Deferred<void>()];
+  const { clock, leadership, proposed, reads, state, done } = setUp({ raises: [rejected, accepted] });
+  state.isStored = true;
   leadership.changed(2n);
   await settled();
-  const older = new StatusError(9, 'all members must have kvd 0.6.0 or later; b has 0.5.0');
-  proposed[0]!.reject(older);
+  reads[0]!(undefined);
   await settled();
-  expect(proposed[1]!.request.memberAttributesSet).toMatchObject({ memberId: 1n, name: 'a', clientUrls: [] });
-  proposed[1]!.respond(applied);
+  rejected.reject(new KvError('leaderChanged'));
+  await settled();
+  clock.advance(100);
+  await settled();
+  reads[1]!(undefined);
+  await settled();
+  expect(state.done).toBe(false);
+  accepted.resolve();
   await done;
-  expect(clock.timerCount).toBe(0);
-
-  const tickLater = async (): Promise<void> => {
-    clock.advance(5_000);
-    for (const tick of ticks) tick();
-    await settled();
-  };
-  await tickLater();
-  expect([proposed.length, urls()]).toEqual([3, ['http://a']]);
-  proposed[2]!.reject(older);
-  await settled();
-  await tickLater();
-  expect([proposed.length, urls()]).toEqual([4, ['http://a']]);
-  proposed[3]!.respond(applied);
-  state.isStored = true;
-  await settled();
-  await tickLater();
-  expect([proposed.length, state.done]).toEqual([4, true]);
+  expect([proposed.length, clock.timerCount]).toEqual([0, 0]);
 });
 
 test('publishes the attributes again if a delayed proposal overwrites them, at most ten times', async () => {
@@ -182,29 +167,6 @@ test('publishes the attributes again if a delayed proposal overwrites them, at m
   expect(await countAfter(1)).toBe(2);
   expect(proposed[1]!.request).toEqual(proposed[0]!.request);
   expect(await countAfter(20)).toBe(11);
-});
-
-test('warns once about settings that stay deferred for 30 seconds, and names the member at fault', async () => {
-  const { clock, leadership, proposed, ticks, warnings, done } = setUp();
-  leadership.changed(2n);
-  await settled();
-  const absent = new StatusError(9, 'all members must have kvd 0.6.0 or later; b is not connected');
-  proposed[0]!.reject(absent);
-  await settled();
-  proposed[1]!.respond(applied);
-  await done;
-
-  const rejectAfter = async (delayMs: number): Promise<void> => {
-    clock.advance(delayMs);
-    for (const tick of ticks) tick();
-    proposed.at(-1)!.reject(absent);
-    await settled();
-  };
-  await rejectAfter(29_000);
-  expect(warnings).toEqual([]);
-  await rejectAfter(1_000);
-  await rejectAfter(60_000);
-  expect(warnings).toEqual([{ settings: 'clientUrls', reason: absent.message }]);
 });
 
 test('passes a commit that fails during a later publication to onFatal', async () => {

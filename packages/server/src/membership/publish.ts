@@ -1,15 +1,15 @@
 /**
  * Publishes this member's name, client URLs and other attributes at startup, and waits until they
  * are applied locally. This is the point at which etcd opens its client port. Unchanged attributes
- * are not proposed again; the member then only waits until it has caught up.
+ * are not proposed again; the member then only waits until it has caught up. It also raises the
+ * cluster's minimum version, if an earlier release has left that too low.
  *
  * A member that lags far behind rejects its own proposals immediately, so retries are delayed to
- * let it catch up. Attributes that older members do not support are deferred until those members
- * are upgraded, and this member serves without them until then. An earlier proposal can arrive late
- * and overwrite the attributes, which are then published again.
+ * let it catch up. An earlier proposal can arrive late and overwrite the attributes, which are then
+ * published again.
  */
 import { type Clock, Deferred, type Logger, noMember, sleep } from '@quorate/base';
-import { InternalRaftRequest, KvError, MemberAttributesSet } from '@quorate/proto';
+import { InternalRaftRequest, KvError, type MemberAttributesSet } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
 import type { Leadership } from '../consensus/leadership.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
@@ -19,7 +19,7 @@ export interface PublishOptions {
   readonly clock: Clock;
   readonly attributes: MemberAttributesSet;
   readonly leadership: Pick<Leadership, 'waitFor' | 'leader'>;
-  readonly features: Pick<FeatureGate, 'propose' | 'isKnown'>;
+  readonly features: Pick<FeatureGate, 'propose' | 'requireOldestPeerVersion'>;
   readonly reads: Pick<ReadIndex, 'confirm'>;
   /** Whether the local state has these attributes. Throws KvError while no state is open. */
   readonly isStored: (attributes: MemberAttributesSet) => boolean;
@@ -29,13 +29,14 @@ export interface PublishOptions {
   /** Calls the listener on every tick of the member. */
   readonly onTick: (listener: () => void) => void;
   readonly logger: Logger;
-  /** Receives the warnings that must be visible without a logger. */
-  readonly notices: Pick<Logger, 'warn'>;
   /** Called every 5 seconds with what the member is still waiting for. */
   readonly onWait?: ((missing: 'leader' | 'data') => void) | undefined;
   /** Receives an error of a later publication, such as a failed commit, for which no caller waits. */
   readonly onFatal: (error: unknown) => void;
 }
+
+/** A StatusError says that a member does not support one of the attributes. */
+type Outcome = 'applied' | KvError | StatusError;
 
 /** Delay before retrying a rejected proposal. */
 const retryDelayMs = 100;
@@ -45,13 +46,10 @@ const resultTimeoutMs = 1_000;
 const checkMs = 1_000;
 /** Bounds the corrections, in case another process uses the same member ID. */
 const correctionsMax = 10;
-/** Delay before warning about deferred attributes. Members that start together connect sooner. */
-const deferredWarningMs = 30_000;
-
 /** Interval between `onWait` calls. */
 const noticeMs = 5_000;
 
-/** Resolves once the attributes that all members support are published, or the member stops. */
+/** Resolves once the attributes are published, or the member stops. */
 export async function publish(options: PublishOptions): Promise<void> {
   const { clock, leadership, onWait } = options;
   const notify = (): void => {
@@ -64,20 +62,17 @@ export async function publish(options: PublishOptions): Promise<void> {
 }
 
 async function proposeUntilKnown(options: PublishOptions): Promise<void> {
-  const { clock, leadership, timeoutMs, stopping, logger } = options;
-  let { attributes } = options;
+  const { attributes, clock, features, leadership, timeoutMs, stopping, logger } = options;
   let loggedReason = '';
   for (;;) {
     await leadership.waitFor((leader) => leader !== noMember, timeoutMs);
-    if (stopping() || (await isUnchanged(attributes, options))) return;
-    const outcome = await firstResult(clock, () => outcomeOf(attributes, options));
+    if (stopping()) return;
+    let outcome: Outcome = (await isUnchanged(attributes, options))
+      ? 'applied'
+      : await firstResult(clock, () => proposeAttributes(options));
+    if (outcome === 'applied') outcome = await firstResult(clock, () => outcomeOf(features.requireOldestPeerVersion()));
     if (outcome === 'applied') return;
     const { message: reason } = outcome;
-    if (outcome instanceof StatusError && attributes === options.attributes) {
-      logger.info('deferring some member attributes until all members support them', { reason });
-      attributes = knownToAll(options);
-      continue;
-    }
     if (reason !== loggedReason)
       logger.warn('failed to publish member attributes to the cluster; retrying', { reason });
     loggedReason = reason;
@@ -97,61 +92,35 @@ async function isUnchanged(attributes: MemberAttributesSet, { isStored, reads }:
   }
 }
 
-/**
- * Proposes the attributes. Resolves with a StatusError if a member does not support all of them.
- */
-async function outcomeOf(
-  memberAttributesSet: MemberAttributesSet,
-  { features }: PublishOptions,
-): Promise<'applied' | KvError | StatusError> {
+function proposeAttributes({ attributes, features }: PublishOptions): Promise<Outcome> {
+  return outcomeOf(features.propose(InternalRaftRequest.create({ memberAttributesSet: attributes })));
+}
+
+async function outcomeOf(proposal: Promise<unknown>): Promise<Outcome> {
   try {
-    const outcome = await features.propose(InternalRaftRequest.create({ memberAttributesSet }));
-    return outcome instanceof KvError ? outcome : 'applied';
+    const result = await proposal;
+    return result instanceof KvError ? result : 'applied';
   } catch (error) {
     if (error instanceof KvError || error instanceof StatusError) return error;
     throw error;
   }
 }
 
-/** Returns only the attributes that all members are guaranteed to support. */
-function knownToAll(options: PublishOptions): MemberAttributesSet {
-  const known = Object.entries(options.attributes).filter(([name]) => isKnownToAll(name, options));
-  return MemberAttributesSet.create(Object.fromEntries(known));
-}
-
-function isKnownToAll(name: string, { attributes, features }: PublishOptions): boolean {
-  const memberAttributesSet = MemberAttributesSet.create({ [name]: attributes[name as keyof MemberAttributesSet] });
-  return features.isKnown(InternalRaftRequest.create({ memberAttributesSet }));
-}
-
-/**
- * Publishes the attributes whenever the stored ones differ. Warns once if other members prevent
- * that for long, because the deferred settings have no effect until then.
- */
+/** Publishes the attributes whenever the stored ones differ. */
 function keepPublished(options: PublishOptions): void {
-  const { attributes, clock, onTick, logger, notices } = options;
+  const { clock, onTick, logger } = options;
   let corrections = 0;
   let nextMs = clock.nowMs() + checkMs;
-  let warnAtMs = clock.nowMs() + deferredWarningMs;
   onTick(() => {
     if (clock.nowMs() < nextMs) return;
     nextMs = clock.nowMs() + checkMs;
     if (corrections === correctionsMax || !isOutdated(options)) return;
     nextMs = Number.POSITIVE_INFINITY;
-    const publishing = outcomeOf(attributes, options).then((outcome) => {
+    const publishing = proposeAttributes(options).then((outcome) => {
       nextMs = clock.nowMs() + checkMs;
-      if (outcome === 'applied') {
-        corrections++;
-        logger.info('updated the member attributes');
-      }
-      if (!(outcome instanceof StatusError) || clock.nowMs() < warnAtMs) return;
-      warnAtMs = Number.POSITIVE_INFINITY;
-      notices.warn('some settings have no effect until all members are connected and upgraded', {
-        settings: Object.keys(attributes)
-          .filter((name) => !isKnownToAll(name, options))
-          .join(', '),
-        reason: outcome.message,
-      });
+      if (outcome !== 'applied') return;
+      corrections++;
+      logger.info('updated the member attributes');
     });
     publishing.catch(options.onFatal);
   });

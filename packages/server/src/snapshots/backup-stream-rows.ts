@@ -7,13 +7,13 @@
  * | `key` | no checksum before the record |
  * | `lease`, `alarm`, `auth`, `authUsers`, `authRoles`, `members_removed` | none |
  * | `meta` | separate rows for index and term, the configuration as JSON, the storage version |
- * | `cluster` | only `neededVersion` or `createdBy`, and `fleetId`, see {@link clusterRows} |
+ * | `cluster` | only `neededVersion` and `fleetId`, see {@link clusterRows} |
  * | `members` | JSON |
  * | `sessions` | omitted, so a restored cluster rejects all earlier request IDs |
  *
  * backup/src/restore/etcd-rows.ts implements the reverse conversion.
  */
-import { createdByKey, exactlyOnceWrites, neededVersionKey, readConsistentIndex } from '@quorate/apply';
+import { neededVersionKey, readConsistentIndex } from '@quorate/apply';
 import { type BackendView, type Bucket, buckets, type Row } from '@quorate/backend';
 import type { Clock, ClusterId, Key } from '@quorate/base';
 import { compactionMarks, recordBytesOf, recordOf } from '@quorate/mvcc';
@@ -123,11 +123,7 @@ function metaRows(view: BackendView, { storageVersion }: ExportOptions): Row[] {
  * recomputed after a restore, and an older etcd would refuse to start with it.
  */
 function clusterRows(view: BackendView, { fleetId }: ExportOptions): Row[] {
-  const rows = view
-    .range(buckets.cluster, { from: '' })
-    .filter(({ key }) => key === neededVersionKey)
-    // A backup has no sessions, so older releases can restore it.
-    .map((row) => (row.value.toString() === exactlyOnceWrites.since ? { ...row, key: createdByKey } : row));
+  const rows = view.range(buckets.cluster, { from: '' }).filter(({ key }) => key === neededVersionKey);
   return fleetId === undefined ? rows : inOrder([...rows, { key: fleetIdKey, value: uint64(fleetId) }]);
 }
 

@@ -4,7 +4,9 @@
  * through the log or a snapshot.
  */
 
-import type { MembershipStore } from '@quorate/apply';
+import { createdByKey, type MembershipStore } from '@quorate/apply';
+import { type Backend, buckets } from '@quorate/backend';
+import { ownVersion } from '@quorate/base';
 import { commonVersion } from '../common/etcd-versions.ts';
 import type { MemberConfig } from '../config.ts';
 import type { Runtime } from '../runtime.ts';
@@ -23,6 +25,12 @@ export function keepsAllHistory(options: LegacyHistoryOptions): boolean {
   if (!options.live.isServing) return true;
   const { clusterVersion, hasLegacyHistory } = options.live.state.members;
   return hasLegacyHistory || clusterVersion === undefined;
+}
+
+/** Durably marks the store of an initial member as belonging to a new cluster. */
+export function markNewCluster(backend: Backend): Promise<void> {
+  backend.put(buckets.meta, createdByKey, Buffer.from(ownVersion));
+  return backend.commit().durable;
 }
 
 /**

@@ -58,7 +58,6 @@ export class SimCluster implements MemberCluster {
   gapFraction = 0;
   limitsToDisk = false;
   onCrashPoint: MemberCluster['onCrashPoint'];
-  onMemberStarted: MemberCluster['onMemberStarted'];
   /** The largest deviation of any member's clock rate so far, as a fraction. */
   clockDrift = 0;
   /** Time limit for each step of a recovery. It covers the longest backoffs and timeouts. */

@@ -60,8 +60,6 @@ export interface MemberCluster {
   readonly hits: Map<string, number>;
   /** Called at each crash point that does not crash the process. */
   readonly onCrashPoint: ((member: SimMember, name: CrashPointName) => void) | undefined;
-  /** Called whenever a member has started, before it serves clients. */
-  readonly onMemberStarted: ((member: Member) => void) | undefined;
   readonly onBudget: BudgetListener | undefined;
 }
 
@@ -321,7 +319,6 @@ export class SimMember {
     this.#member = member;
     this.#memberId = member.identity.memberId;
     this.#options.trace.add(`${this.name} has started at index ${member.appliedIndex}`);
-    this.#options.cluster?.onMemberStarted?.(member);
     if (this.volume.defect === 'rebuilding') this.volume.defect = undefined;
     simProcess.guard(() => this.#checkRecovery(member))();
     member.published().then(

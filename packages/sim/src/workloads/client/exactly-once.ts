@@ -4,13 +4,11 @@
  * may, but it must still take effect at most once. Buffers are overwritten as soon as a call
  * returns.
  */
-import { exactlyOnceWrites, isAtLeast } from '@quorate/apply';
 import { randomId } from '@quorate/base';
 import { type CallOptions, ClosedError, compare, op } from '@quorate/client';
-import { type KeyValue, KvError, type ResponseHeader, Status } from '@quorate/proto';
-import { type Member, memberDefaults } from '@quorate/server';
+import { type KeyValue, KvError, type ResponseHeader } from '@quorate/proto';
+import { memberDefaults } from '@quorate/server';
 import { chance, pick } from '../../cluster/random.ts';
-import type { SimMember } from '../../cluster/sim-member.ts';
 import { checkSessions, sendDuplicates, shortSessionTtlMsMax } from '../duplicates.ts';
 import { precedesAuthentication } from '../topology/authentication.ts';
 import { type Actor, ClientWorkload, isDefinite } from './client-workload.ts';
@@ -33,10 +31,6 @@ export class ExactlyOnce extends ClientWorkload {
   readonly #unwritten = new Set<string>();
   readonly #unknownOutcome = this.sometimes('a write has an unknown outcome', 10);
   readonly #slowWrite = this.sometimes('a write succeeds after more than a second', 10);
-  /** Whether a member stays faulty after the healing, and may so keep write sessions disabled. */
-  #hasFaultyMember = false;
-  /** When a member last rejected a session, because another member was not yet connected. */
-  #sessionRejectedMs = Number.NEGATIVE_INFINITY;
   #disconnectsLeft = 2;
 
   start(): void {
@@ -45,7 +39,6 @@ export class ExactlyOnce extends ClientWorkload {
     const hasDefaults =
       sessionBytesMax === memberDefaults.sessionBytesMax && sessionTtlMs === memberDefaults.sessionTtlMs;
     this.#knowsOutcomes = hasDefaults && this.topology.usesRequestIds;
-    cluster.onMemberStarted = (member) => this.#observeSessions(member);
     cluster.truth.expectUniqueValues(this.history.prefix);
     this.spawn('once', 2, (actor) => {
       if (!hasDefaults && this.calm === undefined) this.history.onChange(({ value }) => this.#disconnect(actor, value));
@@ -53,11 +46,6 @@ export class ExactlyOnce extends ClientWorkload {
     });
     // These sessions evict those of the clients.
     if (!hasDefaults) cluster.spawn(sendDuplicates(this.context, () => this.phase === 'faults'));
-  }
-
-  override healed(members: readonly SimMember[]): void {
-    super.healed(members);
-    this.#hasFaultyMember = members.length < this.context.cluster.members.length;
   }
 
   check(): string[] {
@@ -69,7 +57,6 @@ export class ExactlyOnce extends ClientWorkload {
   }
 
   async #writeSome(actor: Actor): Promise<boolean> {
-    if (this.#knowsOutcomes && !this.#offersSessions()) return this.#hasFaultyMember;
     return this.concurrently(pick(this.random, [1, 1, 1, 4]), () => this.#write(actor));
   }
 
@@ -92,9 +79,7 @@ export class ExactlyOnce extends ClientWorkload {
       // A session belongs to its user, so enabling authentication ends the anonymous ones.
       const processStartedMs = this.nowMs - actor.clock.nowMs();
       const mayHaveLostSession = precedesAuthentication(this.context.cluster, processStartedMs);
-      // After a rejection, a client writes without request IDs until its backoff has passed.
-      const mayLackSession = processStartedMs <= this.#sessionRejectedMs;
-      const mayBeUnknown = !isDefinite(error) && (mayHaveLostSession || mayLackSession);
+      const mayBeUnknown = !isDefinite(error) && mayHaveLostSession;
       const mustSucceed = isUnbounded && this.#knowsOutcomes && !isExcused && !mayBeUnknown;
       this.expect(!mustSucceed, () => `the write of ${operation.value} has no timeout, but failed: ${error}`);
       return false;
@@ -107,25 +92,6 @@ export class ExactlyOnce extends ClientWorkload {
     const ttlMs = Math.min(this.context.cluster.config.sessionTtlMs, shortSessionTtlMsMax);
     if (isWriter && this.phase === 'faults' && chance(this.random, 40) && this.#disconnectsLeft-- > 0)
       this.strike(actor, 'is disconnected', 2 * ttlMs + 500);
-  }
-
-  /** Until all members have been connected once, writes have no request IDs. */
-  #offersSessions(): boolean {
-    return this.context.cluster.members.some(
-      ({ serving }) => serving !== undefined && isAtLeast(serving.state.members.neededVersion, exactlyOnceWrites.since),
-    );
-  }
-
-  #observeSessions({ sessions }: Member): void {
-    const open = sessions.open.bind(sessions);
-    sessions.open = (reply, call) => {
-      const fail = reply.fail.bind(reply);
-      reply.fail = (error) => {
-        if ((error as { status?: number }).status === Status.FAILED_PRECONDITION) this.#sessionRejectedMs = this.nowMs;
-        fail(error);
-      };
-      open(reply, call);
-    };
   }
 
   async #put({ actor, value, call }: Operation): Promise<void> {

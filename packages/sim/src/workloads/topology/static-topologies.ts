@@ -16,7 +16,6 @@ export const embeddedTraits: Omit<WorkloadType, 'name' | 'start'> = {
   // Members stop with their applications, so all of them are healed, and the leader may change.
   changesMembers: true,
   faults: handleFaults,
-  // The default leaves it to `open()` to enable exactly-once writes.
   settings: (random) => ({ exactlyOnce: chance(random, 15) ? 'off' : memberDefaults.exactlyOnce }),
 };
 
