@@ -97,7 +97,7 @@ test('a replica explains that a leader without cluster.voters gives it no seat',
   await expect(
     fleet.start(1, { cluster: { voters: 3 }, logger: { ...silent, warn }, signal: stop.signal }),
   ).rejects.toEqual({
-    reason: expect.stringContaining('all members must run quorate 0.10.0 or later with cluster.voters'),
+    reason: expect.stringContaining('all members must run with cluster.voters'),
   });
   expect((await leader.cluster.memberList()).members).toHaveLength(1);
 });
