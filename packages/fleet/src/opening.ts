@@ -1,6 +1,6 @@
 /** Opens a replica once, unless it is new and its cluster could not do without a voter. */
 import { Deferred, type Disk } from '@quorate/base';
-import { type FleetSettings, isNewReplica, unmarkNewReplica } from '@quorate/formation';
+import { isNewReplica, unmarkNewReplica } from '@quorate/formation';
 import type { PeerSeatResponse } from '@quorate/proto';
 import { OpeningGate, type OpeningGateOptions } from './opening-gate.ts';
 import { identityIn, type Phase } from './replica-state.ts';
@@ -21,14 +21,12 @@ type Progress =
 
 export class Opening {
   readonly gate: OpeningGate;
-  readonly #settings: FleetSettings;
   readonly #closed: AbortSignal;
   readonly #opened = new Deferred<void>();
   #progress: Progress = { at: 'waiting' };
 
-  constructor(options: OpeningGateOptions & { readonly settings: FleetSettings }, closed: AbortSignal) {
+  constructor(options: OpeningGateOptions, closed: AbortSignal) {
     this.gate = new OpeningGate(options);
-    this.#settings = options.settings;
     this.#closed = closed;
   }
 
@@ -66,9 +64,7 @@ export class Opening {
     if (!(await isNewReplica(disk))) return true;
     if (response === undefined || (phase.at === 'seatless' && !phase.isRecorded)) return false;
     const own = identityIn(phase).replica!;
-    const mayOpen =
-      response === 'unmanaged' ||
-      (await this.gate.admits({ response, own, voters: this.#settings.voters }, clusterId, this.#closed));
+    const mayOpen = response === 'unmanaged' || (await this.gate.admits({ response, own }, clusterId, this.#closed));
     if (mayOpen && !this.#closed.aborted) await unmarkNewReplica(disk);
     return mayOpen;
   }

@@ -21,7 +21,7 @@ function responseOf(states: readonly State[], { seats = 3, spares = 0 } = {}): P
 }
 
 const obstacle = (response: PeerSeatResponse, own = newcomer): string | undefined =>
-  obstacleToOpening({ response, own, voters: 3 });
+  obstacleToOpening({ response, own });
 
 test.each<[State[], number, RegExp | undefined]>([
   [['up', 'up', 'up'], 3, undefined],
@@ -39,7 +39,7 @@ test.each<[State[], number, RegExp | undefined]>([
 });
 
 test("what the replica finds out itself overrides the leader's older view", () => {
-  const view = { response: responseOf(['up', 'up', 'up']), own: newcomer, voters: 3 };
+  const view = { response: responseOf(['up', 'up', 'up']), own: newcomer };
   expect(obstacleToOpening({ ...view, findings: new Map([[2n, 'does not respond']]) })).toMatch(/^voter h2 does not/);
 });
 
@@ -58,9 +58,4 @@ test("explains that the replica has a voter's address", () => {
   const namesake = { ...replicaAt(3), incarnation: 99n };
   expect(obstacle(responseOf(['up', 'up', 'up']), namesake)).toMatch(/the peer URL of the running voter h3/);
   expect(obstacle(responseOf(['up', 'up', 'down']), namesake)).toMatch(/the seat of h3/);
-});
-
-test('relies on the serving voters if the leader runs 0.10.0', () => {
-  expect(obstacle({ ...responseOf(['up', 'up', 'up']), status: undefined })).toBeUndefined();
-  expect(obstacle({ ...responseOf(['up', 'down', 'up']), status: undefined })).toMatch(/^voter h2 is down/);
 });

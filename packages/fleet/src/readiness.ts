@@ -3,7 +3,7 @@
  * to stop another replica, which may be any voter, and to delete its disk.
  */
 import { formatId, type MemberId } from '@quorate/base';
-import type { BootstrapPeer, PeerMember, PeerSeatResponse } from '@quorate/proto';
+import type { BootstrapPeer, FleetStatusResponse, PeerMember, PeerSeatResponse } from '@quorate/proto';
 import { canLoseVoter, isInHandover } from './fleet-status.ts';
 import { sharesAddress } from './seat-rules.ts';
 
@@ -11,8 +11,6 @@ export interface ReadinessView {
   /** The leader's confirmed response. */
   readonly response: PeerSeatResponse;
   readonly own: BootstrapPeer;
-  /** The `voters` option, which applies if the leader is too old to state its own. */
-  readonly voters: number;
   /**
    * What the replica itself has found wrong with voters since the response, such as `is leaving`.
    */
@@ -20,10 +18,12 @@ export interface ReadinessView {
 }
 
 /** Returns what the replica must wait for, or undefined if it may open. */
-export function obstacleToOpening({ response, own, voters, findings }: ReadinessView): string | undefined {
+export function obstacleToOpening({ response, own, findings }: ReadinessView): string | undefined {
   const { members, status } = response;
-  const seats = status?.seats ?? voters;
-  const troubleOf = ({ id }: PeerMember): string | undefined => leadersFinding(response, id) ?? findings?.get(id);
+  if (status === undefined) return 'the leader has not reported the state of the fleet';
+  const { seats } = status;
+  const troubleOf = ({ id }: PeerMember): string | undefined =>
+    leadersFinding(status, response.serving, id) ?? findings?.get(id);
   const namesake = members.find((member) => member.incarnation !== own.incarnation && sharesAddress(member, own));
   if (isInHandover(members, seats)) return 'a handover is in progress';
   if (namesake !== undefined) {
@@ -32,7 +32,7 @@ export function obstacleToOpening({ response, own, voters, findings }: Readiness
       : `the seat of ${nameOf(namesake)}, which had this replica's address, must be refilled first`;
   }
   const hasSeat = members.some(({ incarnation }) => incarnation === own.incarnation);
-  if (members.length < seats && (!hasSeat || (status?.spares ?? 0) > 0)) return 'a vacant seat must be filled first';
+  if (members.length < seats && (!hasSeat || status.spares > 0)) return 'a vacant seat must be filled first';
   const missing = members.filter((member) => troubleOf(member) !== undefined);
   const available = members.map((member) => ({ ...member, isAvailable: !missing.includes(member) }));
   // With fewer than three voters no loss is survivable, and waiting would not change that.
@@ -41,8 +41,12 @@ export function obstacleToOpening({ response, own, voters, findings }: Readiness
   return `${troubles}, so the cluster could not survive the loss of another; it must return or be replaced first`;
 }
 
-function leadersFinding({ status, serving }: PeerSeatResponse, id: MemberId): string | undefined {
-  const replica = status?.replicas.find(({ memberID }) => memberID === id);
+function leadersFinding(
+  { replicas }: FleetStatusResponse,
+  serving: readonly MemberId[],
+  id: MemberId,
+): string | undefined {
+  const replica = replicas.find(({ memberID }) => memberID === id);
   if (replica?.isDown ?? !serving.includes(id)) return `is ${replica?.downReason || 'down'}`;
   return replica?.isLeaving === true ? 'is leaving' : undefined;
 }

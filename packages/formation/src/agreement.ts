@@ -16,8 +16,8 @@
  * members on the new list reject them.
  *
  * The promise also says how the cluster ID is derived. A unique ID is proposed only if every member
- * accepts it. Versions before 0.10.0 drop that field, so their copy of such a promise never counts
- * as agreement, and the proposer starts another round without it.
+ * accepts it. A member with a static initial cluster does not, and the proposer then starts another
+ * round without it.
  */
 
 import { type BootstrapPeer, BootstrapProposal, type BootstrapState } from '@quorate/proto';

@@ -95,7 +95,7 @@ export function currentMembers<Found extends Lineage & { readonly isListed: bool
     const { epoch: theirs = unknownEpoch } = member;
     if (isEarlierEpoch(theirs, epoch) || listed.some((one) => standingOf(one, member) === 'outdated')) return false;
     if (member.isListed) return true;
-    // A copy that 0.11.0 or earlier has forced has no higher epoch, but it lacks the other members.
+    // Stored data that 0.11.0 or earlier has forced has no higher epoch, but it lacks the other members.
     const serving = listed.filter(
       (one) => one.leader !== noMember && (one.epoch ?? unknownEpoch) >= theirs && !isForeign(one, member),
     );

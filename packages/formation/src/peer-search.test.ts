@@ -21,12 +21,12 @@ test("does not report a member's own addresses as unreachable when it is slow to
 const members = [PeerMember.create({ id: 2n })];
 describe.each([
   ['a listed spare', 1],
-  ['a listed spare of 0.12.0', 0],
+  ['a listed spare whose files have no epoch', 0],
   ['a listed spare of a recovered fleet', 40],
 ])('%s', (_spare, epoch) => {
   test.each([
     ['a voter of its epoch', true, { epoch: epoch || 1, members }],
-    ['a voter of 0.11.0', true, { epoch: 0, members }],
+    ['a voter that is catching up', true, { epoch: 0, members }],
     ['a forced copy', false, { epoch: 50, members }],
     ['a pending forced copy', false, { epoch: 0, members: [] }],
   ])('leads to %s: %s', async (_name, isListed, info: Partial<RemoteInfo>) => {

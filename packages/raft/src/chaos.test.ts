@@ -52,7 +52,6 @@ function optionsFor(asyncStorageWrites: boolean): fc.Arbitrary<ChaosOptions> {
     seed: fc.nat(),
     voters: fc.integer({ min: 1, max: 5 }),
     learners: fc.integer({ min: 0, max: 2 }),
-    oldMembers: fc.constantFrom(0, 0, 2),
     asyncStorageWrites: fc.constant(asyncStorageWrites),
     preVote: fc.boolean(),
     checkQuorum: fc.boolean(),

@@ -18,7 +18,7 @@ import { type AckIndexer, type JointVoters, jointCommitted, jointIds } from './q
 export interface ReadRequest {
   readonly from: MemberId;
   readonly context: Buffer;
-  /** The term in which a follower sent the request. 0 for the leader and members before 0.11.0. */
+  /** The term in which a follower sent the request. 0 for the leader. */
   readonly term: number;
 }
 

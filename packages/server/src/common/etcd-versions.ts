@@ -5,7 +5,7 @@ export const etcdVersion = '3.7.4';
 /** Storage schema version in etcd's numbering. */
 export const storageVersion = '3.7.0';
 /**
- * The version that older kvd releases and etcd 3.6 also support. Backups use its schema, and the
- * cluster reports it until the leader has confirmed that all members are newer.
+ * The version whose schema backups use, so that etcd 3.6 restores them. It is also the cluster
+ * version in stores of releases before 0.5.0.
  */
 export const commonVersion = '3.6.0';

@@ -75,7 +75,7 @@ test.each(['MSG_HEARTBEAT', 'MSG_READ_INDEX_RESP', 'MSG_TIMEOUT_NOW'] as const)(
 test.each([
   ['forwards a write', Message.create({ type: MessageType.MSG_PROP, from: 2n })],
   ['reports waiting clients', ackOfFollower(true)],
-  ['runs an earlier version', ack(1)],
+  ['sends no hint', ack(1)],
 ])('a follower that %s gets every update immediately', (_, message) => {
   const { updates, sends, sent } = holdingLeader();
   updates.received(message);

@@ -3,7 +3,7 @@
  * hashed as in etcd. The result differs from etcd's because the stored formats differ, but members
  * with the same data return the same hash. The `meta` bucket is excluded: it records apply progress
  * and the store's origin, which can differ between members that are caught up. So is `sessions`,
- * which older members lack and backups omit.
+ * which backups omit.
  */
 import { allBuckets, type Backend, type BackendView, type Bucket, buckets, type Row } from '@quorate/backend';
 import { type Clock, exponentialBuckets, type Histogram, keyToBytes, type Meter } from '@quorate/base';

@@ -1,6 +1,6 @@
 /**
  * The epoch of a cluster, which each forced recovery or restore raises (docs/internals/recovery.md).
- * It is stored as the ID of a removed member, because every version replicates those.
+ * It is stored as the ID of a removed member.
  */
 import type { ClusterId, MemberId } from '@quorate/base';
 import { ConfChange, ConfChangeType, type Entry, EntryType } from '@quorate/proto';
@@ -8,7 +8,7 @@ import { endsPendingRecovery } from '../state/pending-recovery.ts';
 import { loggedMembership } from './logged-membership.ts';
 import { computeClusterId } from './member-ids.ts';
 
-/** Reported by a member that is still catching up, and by 0.11.0 and earlier. */
+/** Reported by a member that is still catching up. Files that 0.11.0 and earlier wrote have no epoch either. */
 export const unknownEpoch = 0;
 /** The epoch of a cluster that has never been forced. */
 export const firstEpoch = 1;

@@ -108,7 +108,7 @@ export class PeerLink {
   }
 
   /**
-   * The kvd version in the peer's last hello: empty for 0.1.0, undefined before the first hello.
+   * The kvd version in the peer's last hello, or undefined before the first one.
    */
   get program(): string | undefined {
     return this.#program;

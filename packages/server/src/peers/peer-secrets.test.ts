@@ -34,7 +34,7 @@ function write(name: string, ...lines: string[]): string {
 }
 
 interface Settings {
-  /** Lines of the secret file. If omitted, the member has no secrets, like earlier versions. */
+  /** Lines of the secret file. If omitted, the member has no secrets. */
   readonly secrets?: readonly string[];
   readonly isRequired?: boolean;
   readonly tls?: TlsSettings;

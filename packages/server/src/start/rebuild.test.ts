@@ -53,9 +53,9 @@ interface Other {
   readonly id: bigint;
   readonly index: number;
   readonly leads?: boolean;
-  /** The term that it sends with its snapshot. Earlier releases send none. */
+  /** The term that it sends with its snapshot. */
   readonly term?: number;
-  /** The runs of its applied history. Earlier releases send none. */
+  /** The runs of its applied history. */
   readonly runs?: LogPosition[];
   readonly clusterId?: bigint;
   /** An error to throw instead of returning a snapshot. */

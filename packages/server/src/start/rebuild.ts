@@ -248,7 +248,7 @@ class Search {
         );
       }
       await this.#snapshotter.receive(message, chunks, () => Promise.resolve(true));
-      // Members of earlier releases do not send their term.
+      // A sender whose store 0.12.0 has rebuilt can have a term below that of its log.
       return { metadata, term: Math.max(message.term, metadata.term) };
     } catch (error) {
       // A local disk error is fatal. A corrupt stream only disqualifies that peer.

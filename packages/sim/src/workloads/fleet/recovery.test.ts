@@ -337,14 +337,8 @@ test('a spare whose join lists only itself follows no pending recovery at a reme
     1,
   ));
 
-test.for(['current', 'older'])('a forced copy at an address that %s spares remember supersedes no voter', (version) =>
+test('a forced copy at an address that spares remember supersedes no voter', () =>
   simulate(1, async (s) => {
-    if (version === 'older') {
-      // Spares of 0.12.0 and earlier report no epoch.
-      const { create } = BootstrapState;
-      const spy = vi.spyOn(BootstrapState, 'create').mockImplementation((state) => create({ ...state, epoch: 0 }));
-      onTestFinished(() => spy.mockRestore());
-    }
     const [original, ...voters] = await s.bootstrap();
     const replicas = [...voters, s.start(), s.start()];
     for (const replica of replicas) await s.call(replica, (db) => db.text.get('order'));
@@ -356,5 +350,4 @@ test.for(['current', 'older'])('a forced copy at an address that %s spares remem
     vi.spyOn(s.start(original.spec), 'resolve').mockReturnValue([original.spec.address]);
     await s.sleep(30_000);
     for (const replica of replicas) expect(await s.call(replica, (db) => db.text.get('order'))).toBe('paid');
-  }),
-);
+  }));
