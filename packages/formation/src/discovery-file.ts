@@ -40,11 +40,6 @@ export interface StoredMember extends Partial<Pick<PeerMember, 'name' | 'peerUrl
 const fileName = 'forming';
 /** Marker file for a replica of a fleet that started without data and has not opened yet. */
 const newReplicaName = 'never-opened';
-/**
- * Versions up to 0.12.0 would ignore `keptIn`, and overwrite data. They reject a file with this in place
- * of its incarnation before they change anything, and quote it in their error.
- */
-const unfinishedMove = 'start a version after 0.12.0 first, to finish setting data aside';
 
 export async function readDiscoveryFile(disk: Disk): Promise<DiscoveryRecord | undefined> {
   const text = await readText(disk, fileName);
@@ -140,13 +135,12 @@ function format(record: DiscoveryRecord): string {
   };
   const fleet = { clusterId: clusterId === undefined ? undefined : formatId(clusterId), epoch, peerUrls, met };
   const knownMembers = record.knownMembers && formatMembers(record.knownMembers);
-  const id = formatId(incarnation);
-  const identity = keptIn === undefined ? { incarnation: id } : { incarnation: unfinishedMove, nextIncarnation: id };
-  return `${JSON.stringify({ ...identity, promise, wasVoter, ...fleet, retiredData, keptIn, knownMembers }, undefined, 2)}\n`;
+  return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter, ...fleet, retiredData, keptIn, knownMembers }, undefined, 2)}\n`;
 }
 
 interface StoredRecord {
   readonly incarnation: string;
+  /** Replaces `incarnation` in a file that 0.13.0 to 0.17.0 wrote with `keptIn`. */
   readonly nextIncarnation?: string;
   readonly promise?: {
     readonly round: number;
