@@ -6,8 +6,8 @@ import { type AgreementStep, nextStep, type Promised } from './agreement.ts';
 interface Machine {
   readonly own: BootstrapPeer;
   promised?: Promised | undefined;
-  /** Runs a version before 0.10.0, which drops the cluster ID fields. */
-  isOld?: boolean;
+  /** Has a static initial cluster, and so accepts no unique cluster ID. */
+  isStatic?: boolean;
 }
 
 function machine(name: string, incarnation: bigint): Machine {
@@ -16,19 +16,18 @@ function machine(name: string, incarnation: bigint): Machine {
 
 /** The state that a member reports when all members of `group` can reach each other. */
 function stateOf(
-  { own, promised, isOld = false }: Machine,
+  { own, promised, isStatic = false }: Machine,
   group: readonly Machine[],
   expected = 3,
 ): BootstrapState & { own: BootstrapPeer } {
   const seen = group.map((one) => one.own.incarnation);
-  const promise = promised && { ...promised.founding, uniqueClusterId: promised.founding.uniqueClusterId && !isOld };
   return {
     own,
     expected,
     token: 't',
     seen,
-    promise,
-    acceptsUniqueClusterId: !isOld,
+    promise: promised?.founding,
+    acceptsUniqueClusterId: !isStatic,
     clusterId: 0n,
     knownUrls: [],
     epoch: 0,
@@ -134,30 +133,20 @@ test('bootstraps after seeing all promises, even if the other members are gone',
 });
 
 test.each([
-  { old: '', uniqueClusterId: true },
-  { old: 'a', uniqueClusterId: false },
-  { old: 'c', uniqueClusterId: false },
-])('the cluster ID is unique only if all members support it (old member: $old)', ({ old, uniqueClusterId }) => {
-  const group = three().map((one) => ({ ...one, isOld: one.own.name === old }));
+  { staticName: '', uniqueClusterId: true },
+  { staticName: 'a', uniqueClusterId: false },
+  { staticName: 'c', uniqueClusterId: false },
+])('the cluster ID is unique only if all members accept it (static member: $staticName)', ({ staticName, uniqueClusterId }) => {
+  const group = three().map((one) => ({ ...one, isStatic: one.own.name === staticName }));
   settle(group);
   for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding: { uniqueClusterId } });
 });
 
-test('a downgrade during the agreement starts a new round without the unique cluster ID', () => {
-  const group = three();
-  settle(group);
-  group[2].isOld = true;
-  expect(stepOf(group[0], group).at).toBe('wait');
-  settle(group);
-  const proposal = { round: 2, uniqueClusterId: false };
-  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding: proposal });
-});
-
 test('an upgrade during the agreement keeps the promised rule, which another member may have used', () => {
   const group = three();
-  group[2].isOld = true;
+  group[2].isStatic = true;
   settle(group);
-  group[2].isOld = false;
+  group[2].isStatic = false;
   const proposal = { round: 1, uniqueClusterId: false };
   for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding: proposal });
 });

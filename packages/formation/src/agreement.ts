@@ -16,8 +16,7 @@
  * members on the new list reject them.
  *
  * The promise also says how the cluster ID is derived. A unique ID is proposed only if every member
- * accepts it. A member with a static initial cluster does not, and the proposer then starts another
- * round without it.
+ * accepts it. A member with a static initial cluster does not.
  */
 
 import { type BootstrapPeer, BootstrapProposal, type BootstrapState } from '@quorate/proto';

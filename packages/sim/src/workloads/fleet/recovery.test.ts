@@ -1,8 +1,7 @@
 /** Scripted forced recoveries of a fleet. */
 import type { CrashPointName } from '@quorate/base';
 import { StoreReplacedError } from '@quorate/client';
-import { BootstrapState } from '@quorate/proto';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { simulate } from '../testing/fleet-scenario.ts';
 
 const bump = 1_000_000_000;
