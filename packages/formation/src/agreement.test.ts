@@ -136,13 +136,16 @@ test.each([
   { staticName: '', uniqueClusterId: true },
   { staticName: 'a', uniqueClusterId: false },
   { staticName: 'c', uniqueClusterId: false },
-])('the cluster ID is unique only if all members accept it (static member: $staticName)', ({ staticName, uniqueClusterId }) => {
-  const group = three().map((one) => ({ ...one, isStatic: one.own.name === staticName }));
-  settle(group);
-  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding: { uniqueClusterId } });
-});
+])(
+  'the cluster ID is unique only if all members accept it (static member: $staticName)',
+  ({ staticName, uniqueClusterId }) => {
+    const group = three().map((one) => ({ ...one, isStatic: one.own.name === staticName }));
+    settle(group);
+    for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding: { uniqueClusterId } });
+  },
+);
 
-test('an upgrade during the agreement keeps the promised rule, which another member may have used', () => {
+test('a change of settings during the agreement keeps the promised rule, which another member may have used', () => {
   const group = three();
   group[2].isStatic = true;
   settle(group);
