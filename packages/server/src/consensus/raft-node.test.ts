@@ -201,7 +201,7 @@ test('rejects a membership change that was checked before the previous one', asy
 });
 
 test('batches forwarded and local proposals from one turn into one append, except for membership changes', async () => {
-  const { node, settle, appends, changes } = leader();
+  const { node, rawNode, settle, appends, changes } = leader();
   await settle();
   appends.length = 0;
   const forward = (from: bigint, ...entries: Pick<Entry, 'type' | 'data'>[]): Message =>
@@ -217,7 +217,8 @@ test('batches forwarded and local proposals from one turn into one append, excep
   await settle();
   expect(appends).toEqual([['a', 'b', 'c', 'd']]);
   const { data } = change(2, ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, 10n);
-  node.receive([forward(2n, { type: EntryType.ENTRY_CONF_CHANGE, data }), forward(3n, request('e'))]);
+  const checked = { ...forward(2n, { type: EntryType.ENTRY_CONF_CHANGE, data }), index: rawNode.appliedIndex };
+  node.receive([checked, forward(3n, request('e'))]);
   await settle();
   expect(changes()).toEqual([10n]);
   expect(appends.flat()).toContain('e');
