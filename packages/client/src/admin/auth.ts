@@ -68,7 +68,7 @@ export class Auth {
 
   /**
    * Adds a user with no roles. A user without a password can authenticate only with a client
-   * certificate whose common name is the user name.
+   * certificate whose common name is the user name. kvd rejects an empty password.
    */
   userAdd(name: string, password?: string, call?: CallOptions): Promise<ResponseWithHeader<AuthUserAddResponse>> {
     const options = { noPassword: password === undefined };
@@ -90,7 +90,7 @@ export class Auth {
     return invoke(this.#caller, methods.userList, {}, call);
   }
 
-  /** Changes a user's password. The user has to log in again. */
+  /** Changes a user's password. The user has to log in again. kvd rejects an empty password. */
   userChangePassword(
     name: string,
     password: string,

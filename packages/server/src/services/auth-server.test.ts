@@ -85,7 +85,7 @@ test.each([
   ['a password', { password: 'secret' }, '4 SECRET'],
   ['a hash', { hashedPassword: hashOf('$2a$10$') }, '$2a$10$'],
   ['both', { password: 'secret', hashedPassword: hashOf('$2a$10$') }, '4 SECRET'],
-  ['neither', {}, '4 '],
+  ['the no-password option', { options: UserAddOptions.create({ noPassword: true }) }, ''],
   [
     'a password and the no-password option',
     { password: 'secret', options: UserAddOptions.create({ noPassword: true }) },
@@ -97,14 +97,28 @@ test.each([
   expect(auth.users.get('u')!.password.toString()).toBe(hash);
 });
 
-test('hashes a new password before proposing it, and disables login for an empty one', async () => {
+test('hashes a new password before proposing it, and accepts a hash', async () => {
   await addUser({ password: 'old' });
   await changePassword({ password: 'new' });
-  await changePassword({});
+  await changePassword({ hashedPassword: hashOf('$2a$10$') });
   expect(proposed.slice(1).map(({ authUserChangePassword }) => authUserChangePassword)).toEqual([
     { name: 'u', password: '', hashedPassword: hashOf('4 NEW') },
-    { name: 'u', password: '', hashedPassword: '' },
+    { name: 'u', password: '', hashedPassword: hashOf('$2a$10$') },
   ]);
+});
+
+test.each(['', '\0'])('rejects the new password %j', async (password) => {
+  await addUser({ password: 'old' });
+  const empty = expect.stringContaining('the password is empty');
+  expect([await addUser({ name: 'other', password }), await changePassword({ password })]).toEqual([empty, empty]);
+  expect(proposed).toHaveLength(1);
+});
+
+test.each(['', '\0'])('rejects a login with %j, even if the stored hash matches', async (password) => {
+  auth.apply('authUserAdd', AuthUserAddRequest.create({ name: 'root', hashedPassword: hashOf(`4 ${password}`) }));
+  auth.apply('authUserGrantRole', { user: 'root', role: 'root' });
+  auth.apply('authEnable', {});
+  expect(await logIn(password, 'root')).toBe(new KvError('authFailed').message);
 });
 
 test('does not hash or propose a user change that would be rejected', async () => {
