@@ -45,8 +45,8 @@ export function jsonPrinter(output: Output): Printer {
       for (const change of changes) plain({ ...change, key: toBytes(change.key).toString('base64') });
     },
     standbyStatus: (status) => plain({ ...status, settings: settingsJson(status.settings) }),
-    standbyOverview: ({ groups, machines }) =>
-      plain({ groups: groups.map(summaryJson), machines: machines.map(summaryJson) }),
+    standbyOverview: ({ groups, machines, ...overview }) =>
+      plain({ ...overview, groups: groups.map(summaryJson), machines: machines.map(summaryJson) }),
     standbyMove: plain,
     standbyActive: plain,
     standbyOrder: plain,
