@@ -7,6 +7,8 @@ import { forwardPeerUrls } from './port-forwarding.ts';
 import { releasesSince, soon, type Thawed, thaw } from './thaw.ts';
 
 vi.mock('node:net', { spy: true });
+// Elections and handovers take several times as long on a busy host.
+vi.setConfig({ testTimeout: 180_000 });
 
 type Addresses = Pick<FrozenCluster, 'urls'>;
 

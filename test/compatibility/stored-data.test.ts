@@ -1,5 +1,5 @@
 /**
- * Checks that data stored by released versions opens completely and stays readable by them.
+ * Checks that data stored by released versions opens completely, row by row.
  * `stored-by-0.1.0.json` holds the compressed files of a 0.1.0 member with puts, a delete,
  * a compaction at revision 3, a large value, a lease, a transaction, a membership change and an
  * alarm.
@@ -47,8 +47,13 @@ test('data from 0.1.0 opens completely, and only a stale alarm is disarmed', asy
   const alarm = [...before.keys()].filter((key) => key.startsWith('3 '));
   expect(alarm).toHaveLength(1);
   before.delete(alarm[0]!);
-  // Alone in its cluster, the member raises the cluster version and marks the legacy history.
-  before.set('4 clusterVersion', Buffer.from('3.7.0-history').toString('hex'));
+  // Alone in its cluster, the member raises the cluster version, marks the legacy history, and locks out older programs.
+  const changed = {
+    '0 format': 'quorate 1, in use by kvd 0.17.0: nothing is damaged, install that version or a later one',
+    '4 clusterVersion': '3.7.0-history+kvd.0.17.0',
+    '4 neededVersion': '0.17.0',
+  };
+  for (const [key, text] of Object.entries(changed)) before.set(key, Buffer.from(text).toString('hex'));
   // The new leader's run has a random ID.
   expect(after.delete('1 log_history')).toBe(true);
   expect(after).toEqual(before);

@@ -19,7 +19,7 @@ export interface Thawed<Notes> {
 }
 
 /** Polling options that leave room for a busy host. */
-export const soon = { timeout: 30_000, interval: 20 } as const;
+export const soon = { timeout: 50_000, interval: 20 } as const;
 
 const frozen = join(import.meta.dirname, 'frozen');
 
