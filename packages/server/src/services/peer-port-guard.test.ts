@@ -1,8 +1,8 @@
 import { KvError } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { StartError } from '../common/start-error.ts';
+import type { PeerExposure } from '../peers/peer-transport.ts';
 import { PeerPortGuard, type PeerPortGuardOptions } from './peer-port-guard.ts';
-import type { PeerExposure } from './peer-transport.ts';
 
 const network: PeerExposure = { to: 'network', problem: 'the port is open' };
 const host: PeerExposure = { to: 'host' };
