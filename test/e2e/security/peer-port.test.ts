@@ -78,9 +78,11 @@ test('a single member with authentication serves no peer, except while it has an
   await second.healthy();
   expect(await kvctl('--user root:secret get k', second)).toBe('k\nprivate\n');
 
-  await kvctl(`--user root:secret member remove ${/Member +(\w+) added/.exec(added)![1]}`, second);
+  const id = /Member +(\w+) added/.exec(added)![1];
+  await kvctl(`--user root:secret member remove ${id}`, second);
   await second.exited();
   expect(second.log()).toContain('permanently removed');
+  expect(first.log()).not.toContain(`"from":"${id}","advice"`);
   expect(await peerErrorsOf(first)).toEqual(closed);
 });
 
