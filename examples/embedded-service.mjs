@@ -1,4 +1,6 @@
-// A service with three replicas, each with an embedded member. In three terminals:
+// A service with three replicas, each with an embedded member. Create their secret:
+//   (umask 077; openssl rand -base64 32 >peer-secret)
+// Then, in three terminals:
 //   PORT=8081 node embedded-service.mjs a
 //   PORT=8082 node embedded-service.mjs b
 //   PORT=8083 node embedded-service.mjs c
@@ -12,10 +14,11 @@ import { open, StandbyGroup } from 'quorate';
 const name = process.argv[2];
 const urls = (process.env.PEERS ?? 'http://127.0.0.1:12380,http://127.0.0.1:22380,http://127.0.0.1:32380').split(',');
 const members = { a: urls[0], b: urls[1], c: urls[2] };
+const cluster = { members, peerSecretFile: 'peer-secret', rejoinAfterDataLoss: true };
 
 // Resolves when two of the three are running. A replica whose directory was deleted rejoins
 // automatically.
-const db = await open({ name, dataDir: `data-${name}`, cluster: { members, rejoinAfterDataLoss: true } });
+const db = await open({ name, dataDir: `data-${name}`, cluster });
 const settings = await db.json.follow('settings/');
 
 const server = createServer(async (request, response) => {

@@ -47,6 +47,18 @@ test.each([
   expect(new Set(among.map((template) => read(`${template}/${file}`))).size).toBe(1);
 });
 
+test('every cluster that the manual or an example opens has a peer secret, or a client port that is as open', () => {
+  const programs = ['../docs', '../examples'].flatMap((folder) =>
+    readdirSync(join(directory, folder)).flatMap((name) => {
+      if (name.endsWith('.mjs')) return [read(`${folder}/${name}`)];
+      return name.endsWith('.md') ? (read(`${folder}/${name}`).match(/^```js$.*?^```$/gms) ?? []) : [];
+    }),
+  );
+  const clusters = programs.filter((code) => /\bcluster(?::| =) \{/.test(code));
+  expect(clusters.length).toBeGreaterThanOrEqual(5);
+  expect(clusters.filter((code) => !/peerSecretFile|listenClientUrls/.test(code))).toEqual([]);
+});
+
 test('the image builds from tracked files only, even in a built checkout', () => {
   const linesOf = (name: string): string[] => read(`../${name}`).trim().split('\n');
   const everywhere = (pattern: string): string => (pattern.startsWith('/') ? pattern.slice(1) : `**/${pattern}`);

@@ -3,6 +3,7 @@
  * process must exit on its own.
  */
 import { spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -143,7 +144,10 @@ test.each(standalone)('docs/$name prints the documented output', async ({ code }
   const shownPort = /(?<=127\.0\.0\.1:|listen\()\d+/g;
   const shownPorts = [...new Set(code.match(shownPort))];
   const ports = await freePorts(shownPorts.length);
+  const secretFile = join(directory, 'peer-secret');
+  writeFileSync(secretFile, randomBytes(32).toString('base64'));
   const placed = code
+    .replace("'peer-secret'", JSON.stringify(secretFile))
     .replaceAll(/dataDir: (['`])/g, `dataDir: $1${directory}/`)
     .replaceAll(shownFile, `'${directory}/$1'`)
     .replaceAll(shownPort, (port) => String(ports[shownPorts.indexOf(port)]));

@@ -1,6 +1,9 @@
 /** Runs the programs under examples/ against the installed package and checks their output. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
 import { freePorts } from '../ports.ts';
@@ -59,6 +62,7 @@ export const exampleChecks: Readonly<Record<string, (stage: ExampleStage) => Pro
     expect(await service.end()).toBe(0);
   },
   'embedded-service.mjs': async (stage) => {
+    writeFileSync(join(stage.folder, 'peer-secret'), randomBytes(32).toString('base64'));
     const peers = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`).join();
     const copies = ['a', 'b', 'c'].map(
       (name) => new Running({ ...stage, env: { PEERS: peers } }, 'embedded-service.mjs', name),
