@@ -37,12 +37,12 @@ test('iterating without a namespace skips the marker of a cleared namespace', as
   expect(entries).toEqual([['a', 'value']]);
 });
 
-test('rejects a ttl that is not a number, instead of keeping the value forever', async () => {
+test('rejects a ttl that is not a number, and warns because Keyv swallows the error', async () => {
   const { cluster, store } = setUp();
-  await expect(store().set('a', 'value', '1h' as never)).rejects.toThrow(
-    new TypeError("the ttl of a Keyv value must be a number of milliseconds, not '1h'"),
-  );
-  expect(cluster.state).toEqual({});
+  const warnings = captureWarnings();
+  const message = "the ttl of a Keyv value must be a number of milliseconds, not '1h'";
+  await expect(store().set('a', 'value', '1h' as never)).rejects.toThrow(new TypeError(message));
+  expect([cluster.state, warnings]).toEqual([{}, [message]]);
 });
 
 test('does not mistake a long ttl for one in the wrong unit', async () => {
