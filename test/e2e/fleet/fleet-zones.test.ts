@@ -1,7 +1,7 @@
 /** Fleets that must keep their quorum: across zones, and while a voter leaves. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { open } from 'quorate';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { runKvctl } from '../../support/cli/kvctl.ts';
 import { eventually, Fleet, silent } from '../../support/fleet/fleet.ts';
 import { freePorts } from '../../support/ports.ts';
@@ -36,19 +36,14 @@ test('a seat moves to a new zone, and the status, kvctl and the metrics say so',
   await db.text.put('order', 'paid', { timeoutMs: eventually.timeout });
 });
 
-test('a zone that cannot apply is ignored with a warning', async () => {
-  const warnings: string[] = [];
-  const listener = ({ message }: Error): void => void warnings.push(message);
-  process.on('warning', listener);
-  onTestFinished(() => void process.off('warning', listener));
-  const fleet = new Fleet(await freePorts(1), { voters: 1, zone: 7 as never });
+test('rejects a zone that cannot apply', async () => {
   const settings = { inMemory: true, logger: silent, zone: 'a' } as const;
-
-  await (await open(settings)).close();
-  const db = await fleet.start(0);
-
-  expect((await db.cluster.fleetStatus()).replicas).toMatchObject([{ zone: '' }]);
-  expect(warnings).toEqual([expect.stringContaining('zone'), expect.stringContaining('this replica has no zone')]);
+  await expect(open(settings)).rejects.toThrow('open has no option "zone"; it belongs in cluster');
+  const ports = await freePorts(1);
+  const cluster = { members: { default: `http://127.0.0.1:${ports[0]}` }, zone: 'a' };
+  await expect(open({ inMemory: true, cluster })).rejects.toThrow('cluster.zone requires cluster.voters');
+  const fleet = new Fleet(ports, { voters: 1, zone: 7 as never });
+  await expect(fleet.start(0)).rejects.toThrow('cluster.zone must be a string');
 });
 
 test('leave() waits while its exit would cost the quorum, but not in a shutdown of the whole fleet', async () => {

@@ -42,7 +42,7 @@ export async function fillForDashboard(endpoints: readonly string[]): Promise<{ 
   await new Promise<void>((isActive) => {
     for (const name of ['rack-1', 'rack-2']) {
       const group = new StandbyGroup(client, 'monitoring', { name, address: `${name}.example` });
-      group.run(({ signal }) => untilAborted(signal, isActive), end).catch(() => {});
+      group.run(({ signal }) => untilAborted(signal, isActive), { signal: end.signal }).catch(() => {});
     }
   });
   const queues = await fillQueues(client);
