@@ -1,7 +1,7 @@
 /**
  * Stores the deadline of a session as whitespace after its JSON, so that the value remains the session's JSON.
- * They can renew a session by moving it to another lease, so the trailer also names the lease to
- * which the deadline applies.
+ * A stored session may have been renewed by an earlier release, which moved it to another lease, so
+ * the trailer also names the lease to which the deadline applies.
  */
 import type { KeyValue } from '@quorate/client';
 
