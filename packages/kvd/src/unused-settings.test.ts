@@ -27,6 +27,7 @@ const peerCertificate = '--peer-cert-file=c --peer-key-file=k';
 const https = `--listen-client-urls=https://127.0.0.1:1 --advertise-client-urls=https://127.0.0.1:1 ${certificate}`;
 const httpsPeers = `--listen-peer-urls=https://127.0.0.1:2 ${peerCertificate}`;
 const httpsMetrics = `--listen-metrics-urls=https://127.0.0.1:3 ${certificate}`;
+const mixedPeers = `--initial-cluster=default=http://localhost:2380,b=https://b:2 ${peerCertificate}`;
 const proxiedPeers = `--initial-advertise-peer-urls=https://proxy:2 ${peerCertificate}`;
 
 test.each([
@@ -35,6 +36,7 @@ test.each([
     [`--peer-${flag}`, `--peer-${flag.split('=')[0]} would have no effect, because no URL in --listen-peer-urls`],
   ]),
   [`${certificate} --client-crl-file=l`, '--cert-file, --key-file, --client-crl-file would have no effect'],
+  [`${mixedPeers} --peer-trusted-ca-file=ca --peer-client-cert-auth`, /^--peer-client-cert-auth would have no/],
   [`${proxiedPeers} --peer-trusted-ca-file=ca --peer-cert-allowed-cn=m`, /^--peer-cert-allowed-cn would have no/],
   ...['client-cert-auth', 'client-cert-allowed-hostname=a', 'client-crl-file=l'].flatMap((flag) =>
     [https, httpsMetrics].map((port) => [`${port} --${flag}`, `--${flag.split('=')[0]} requires --trusted-ca-file`]),
@@ -58,6 +60,7 @@ test.each([
   ['mTLS for metrics only', `${httpsMetrics} --trusted-ca-file=ca`],
   ['the system CAs with allowed names', `${https} --client-cert-auth --client-cert-allowed-hostname=a`],
   ['peers behind a TLS proxy', `${proxiedPeers} --peer-trusted-ca-file=ca`],
+  ['another member with an https URL', `${mixedPeers} --peer-trusted-ca-file=ca`],
   ['settings that are off', '--client-cert-auth=false --peer-auto-tls=false --trusted-ca-file='],
 ])('accepts %s', (_, line) => {
   expect(() => configOf(line)).not.toThrow();
