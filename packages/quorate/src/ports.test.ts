@@ -133,6 +133,9 @@ test('a metrics port serves health and metrics, but no data', async () => {
 const secure = { inMemory: true, listenClientUrls: ['https://127.0.0.1:0'] };
 const peers = { name: 'a', inMemory: true };
 const members = { a: 'https://127.0.0.1:1' };
+const plain = { a: 'http://127.0.0.1:1' };
+const mixed = { ...plain, b: 'https://127.0.0.1:2' };
+const peerFiles = { peerCertFile: 'c', peerKeyFile: 'k', peerTrustedCaFile: 'ca' };
 test.each([
   [secure, 'https://127.0.0.1:0 needs certFile and keyFile'],
   [{ ...secure, certFile: 'c' }, 'certFile and keyFile must be set together'],
@@ -164,6 +167,14 @@ test.each([
   [
     { ...peers, cluster: { members: { a: 'http://127.0.0.1:1' }, peerTrustedCaFile: 'ca' } },
     'peerTrustedCaFile has no effect without peerCertFile and peerKeyFile',
+  ],
+  [
+    { ...peers, cluster: { members: plain, ...peerFiles } },
+    'peerCertFile has no effect: no peer URL starts with https',
+  ],
+  [
+    { ...peers, cluster: { members: mixed, ...peerFiles, peerCertAllowedCn: ['b'] } },
+    'peerCertAllowedCn has no effect: this member listens on no https',
   ],
   [{ ...peers, cluster: { members, certFile: 'c' } }, 'cluster has no option "certFile"; it belongs at the top level'],
 ])('open(%j) rejects and names the invalid option', async (options, message) => {
