@@ -3,6 +3,7 @@
  * `http://host:port`, `https://host:port`, `unix:///path` and `unixs:///path`. The scheme
  * determines whether TLS is used; without one, the client's TLS options do.
  */
+import { hideCredentials } from '../common/hide-credentials.ts';
 
 /**
  * Whether to use TLS: never (`plain`), always (`tls`), or if the client has TLS options (`either`).
@@ -25,9 +26,9 @@ export class EndpointError extends Error {
   readonly endpoint: string;
 
   constructor(endpoint: string, reason: string) {
-    super(`invalid endpoint ${JSON.stringify(endpoint)}: ${reason}`);
+    super(`invalid endpoint ${JSON.stringify(hideCredentials(endpoint))}: ${reason}`);
     this.name = 'EndpointError';
-    this.endpoint = endpoint;
+    this.endpoint = hideCredentials(endpoint);
   }
 }
 

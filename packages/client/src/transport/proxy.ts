@@ -4,6 +4,7 @@
  */
 import { BlockList, isIP } from 'node:net';
 import type { ProxyAddress } from '@quorate/rpc/client';
+import { hideCredentials } from '../common/hide-credentials.ts';
 import type { ProxyVariables } from '../common/system.ts';
 import { type Endpoint, isLoopback } from './endpoint.ts';
 
@@ -18,8 +19,7 @@ export function proxyOf(endpoint: Endpoint, env: ProxyVariables): ProxyAddress |
   if (exceptions.some((exception) => isExcepted(endpoint, exception.trim().toLowerCase()))) return undefined;
   const written = /^[a-z][a-z0-9+.-]*:\/\//i.test(text) ? text : `http://${text}`;
   if (!/^http:/i.test(written) || !URL.canParse(written)) {
-    const withoutCredentials = text.replace(/^([a-z0-9+.-]+:\/\/)?.*@/is, '$1***@');
-    throw new TypeError(`HTTPS_PROXY is not http://host:port: ${JSON.stringify(withoutCredentials)}`);
+    throw new TypeError(`HTTPS_PROXY is not http://host:port: ${JSON.stringify(hideCredentials(text))}`);
   }
   const { hostname, port, username, password } = new URL(written);
   return {
