@@ -47,8 +47,8 @@ async function stateAt(index: number, term: number, clusterId = 7n, sizeBytes = 
   at.setConfState(ConfState.create({ voters: [own, leader, other] }));
   const value = Buffer.alloc(100_000);
   for (let i = 0; i * value.length < sizeBytes; i++) source.put(buckets.authRoles, `role ${i}`, value);
-  const history = { runs: [{ index, term, runId: 1n }], lastIndex: index, commitIndex: index };
-  const message = Message.create({ type: MessageType.MSG_SNAP, from: leader, to: own, term, runId: 1n, history });
+  const history = { runs: [{ index, term, runId: 1 }], lastIndex: index, commitIndex: index };
+  const message = Message.create({ type: MessageType.MSG_SNAP, from: leader, to: own, term, runId: 1, history });
   return snapshotterOn(backends, clusterId).prepare(message, source);
 }
 
