@@ -8,6 +8,7 @@ import { CountingMeter } from '../testing/counting-meter.ts';
 import { PeerLink } from './peer-link.ts';
 import { PeerMetrics } from './peer-metrics.ts';
 import { PeerOutage } from './peer-outage.ts';
+import type { PeerRejection } from './peer-transport.ts';
 
 const open: { stop(): unknown }[] = [];
 afterEach(async () => {
@@ -49,7 +50,7 @@ function soon(check: () => void): Promise<void> {
 }
 
 /** Links member 1 to a peer behind a slow network. The peer's first hellos have `incarnations`. */
-async function startLink(incarnations: bigint[] = []) {
+async function startLink(incarnations: bigint[] = [], rejection?: PeerRejection) {
   const received: { readonly sizeBytes: number; readonly indexes: readonly number[] }[] = [];
   const streams = new Set<object>();
   const handler: BidiHandler<Batch, Batch> = (requests, call, stream) => {
@@ -72,6 +73,7 @@ async function startLink(incarnations: bigint[] = []) {
   const network = await slowNetwork(port.number);
   const meter = new CountingMeter();
   const reports: string[] = [];
+  const outage = new PeerOutage({ peer: 2n, clock, logger: silentLogger });
   const link = new PeerLink({
     peer: 2n,
     urls: [network.url],
@@ -79,12 +81,12 @@ async function startLink(incarnations: bigint[] = []) {
     clock,
     logger: silentLogger,
     metrics: new PeerMetrics(meter, 1n).of(2n),
-    outage: new PeerOutage({ peer: 2n, clock, logger: silentLogger }),
+    outage,
     appliedIndex: () => 0,
     connected: () => void reports.push('connected'),
     unreachable: () => void reports.push('unreachable'),
     gone: () => {},
-    rejectionOf: () => undefined,
+    rejectionOf: () => rejection,
     refused: () => {},
   });
   const peer = {
@@ -97,7 +99,8 @@ async function startLink(incarnations: bigint[] = []) {
   };
   open.push(link, network, peer);
   link.start();
-  return { link, network, peer, received, reports, counted: (name: string) => meter.value(`${name}{To=2}`) };
+  const counted = (name: string) => meter.value(`${name}{To=2}`);
+  return { link, network, peer, received, reports, outage, counted };
 }
 
 async function linkToSlowPeer() {
@@ -172,4 +175,11 @@ test('reports and counts queued messages as lost when the stream fails', async (
   await peer.stop();
   await vi.waitFor(() => expect(reports).toContain('unreachable'), 30_000);
   expect(counted('etcd_network_peer_sent_failures_total')).toBeGreaterThan(50);
+});
+
+test('gives its own rejection of a peer as the reason for the outage', async () => {
+  const { network, reports, outage } = await startLink([], 'needs kvd 0.17.0 or later');
+  await soon(() => expect(reports).toContain('unreachable'));
+  expect(outage.why).toBe(`${network.url}: this member refuses it (needs kvd 0.17.0 or later)`);
+  expect(reports).not.toContain('connected');
 });

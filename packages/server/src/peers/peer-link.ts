@@ -181,8 +181,8 @@ export class PeerLink {
   }
 
   /**
-   * Fetches the peer's status and exports it as metrics. Resolves with the peer's wall clock time,
-   * or 0 if its version does not report it. Rejects after `timeoutMs`.
+   * Fetches the peer's status and exports it as metrics. Resolves with the peer's wall clock time.
+   * Rejects after `timeoutMs`.
    */
   async ping(timeoutMs: number): Promise<number> {
     const request = InfoRequest.encode(InfoRequest.create({ hello: this.#options.hello() }));
@@ -286,7 +286,7 @@ export class PeerLink {
       // The link retries every second, so log only changes.
       if (isNew) logger.warn('refusing to communicate with a member', { peer: formatId(peer), reason: rejection });
       this.#retries = Number.POSITIVE_INFINITY;
-      streams.control.cancel();
+      this.#broken(streams, { code: Status.UNAVAILABLE, message: `this member refuses it (${rejection})` });
       return;
     }
     streams.sinceMs = clock.nowMs();
