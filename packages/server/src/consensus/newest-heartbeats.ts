@@ -1,8 +1,7 @@
 /**
  * Coalesces heartbeats that queued up while this member was busy. The last one supersedes the
- * others: it has the highest commit index, and its response confirms all earlier reads. This
- * matters because a leader on kvd 0.4 or older sends up to 1 MB for each response from a member
- * that it is probing.
+ * others: it has the highest commit index, and its response confirms all earlier reads. A leader
+ * sends heartbeats for rounds of reads too, so a short pause can queue many.
  */
 import { type Message, MessageType } from '@quorate/proto';
 

@@ -12,9 +12,7 @@ export interface ProbedPeer {
   readonly roundTrip: Histogram;
   /** Receives the measured offset of the peer's clock, or undefined if it is unknown. */
   clockAheadMs: number | undefined;
-  /**
-   * Resolves with the peer's wall clock time, or 0 if it reports none. Rejects after `timeoutMs`.
-   */
+  /** Resolves with the peer's wall clock time. Rejects after `timeoutMs`. */
   ping(timeoutMs: number): Promise<number>;
 }
 
@@ -49,7 +47,7 @@ export class RoundTrips {
       (theirMs) => {
         const tookMs = this.#clock.nowMs() - startedMs;
         peer.roundTrip.observe(tookMs / 1_000);
-        peer.clockAheadMs = theirMs === 0 ? undefined : clockDifference(theirMs, this.#clock.wallMs(), tookMs);
+        peer.clockAheadMs = clockDifference(theirMs, this.#clock.wallMs(), tookMs);
       },
       // Reachability is reported by the peer's Raft stream instead.
       () => {
