@@ -65,6 +65,8 @@ test('trusts the CAs of GRPC_DEFAULT_SSL_ROOTS_FILE_PATH, unless `tls.ca` is set
   expect(await cipherWith(env, {})).toBeDefined();
   expect(await cipherWith(env, { ca: issueCa().pem })).toBeUndefined();
   expect(await cipherWith({ GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: '' }, {})).toBeUndefined();
+  writeFileSync(env.GRPC_DEFAULT_SSL_ROOTS_FILE_PATH, `\ufeff${ca}`, 'utf16le');
+  expect(await cipherWith(env, {})).toBeDefined();
 });
 
 test('offers only the ciphers of GRPC_SSL_CIPHER_SUITES', async () => {

@@ -1,5 +1,4 @@
 /** Configures channels of the built-in HTTP/2 transport, including TLS and error messages. */
-import { readFileSync } from 'node:fs';
 import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
 import {
@@ -8,6 +7,7 @@ import {
   h2ClientContexts,
   h2ConnectOptions,
   h2Limits,
+  readTlsFile,
   type SecureOptions,
 } from '@quorate/rpc/client';
 import { systemClock, systemEnvironment } from '../common/system.ts';
@@ -63,7 +63,7 @@ export function http2Channel(
 /** Honors the environment variables with which other gRPC clients set their default CAs and their ciphers. */
 function secureOptions({ ca, cert, key, skipVerify = false, serverName }: TlsOptions = {}): SecureOptions {
   const { GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: rootsPath, GRPC_SSL_CIPHER_SUITES: ciphers } = systemEnvironment;
-  const trusted = ca ?? (rootsPath ? readFileSync(rootsPath) : undefined);
+  const trusted = ca ?? (rootsPath ? readTlsFile(rootsPath) : undefined);
   const currentContext = h2ClientContexts({ ca: trusted, cert, key, ...(ciphers ? { ciphers } : {}) });
   const terms = { verifies: !skipVerify, serverName };
   return { connectOptions: (host) => h2ConnectOptions(host, { ...terms, secureContext: currentContext() }) };

@@ -12,6 +12,7 @@ export { commonNameOf } from './client-rules.ts';
 export { haveCommonCa } from './common-ca.ts';
 export { type H2ClientTlsOptions, h2ClientContexts, h2ConnectOptions } from './h2-client.ts';
 export { isEncrypted } from './is-encrypted.ts';
+export { readTlsFile } from './read-tls-file.ts';
 export { FileReloader } from './reload-files.ts';
 export { type SelfSignedOptions, selfSignedFiles } from './self-signed.ts';
 export { TlsError, type TlsSettings, type TlsVersion, tlsDefaults, wantsClientCertificate } from './settings.ts';
