@@ -62,3 +62,8 @@ test('rejects an invalid proxy URL and names the environment variable', () => {
   const env = { HTTPS_PROXY: 'socks5://proxy.example' };
   expect(() => proxyOf(parseEndpoint('db.example:1'), env)).toThrow('HTTPS_PROXY is not http://host:port');
 });
+
+test('keeps a percent sign in a password that starts no escape', () => {
+  const env = { HTTPS_PROXY: 'http://me:50%off%21@proxy.example' };
+  expect(proxyOf(parseEndpoint('db.example:1'), env)?.credentials).toBe('me:50%off!');
+});

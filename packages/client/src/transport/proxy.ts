@@ -3,6 +3,7 @@
  * uppercase or lowercase, and never from `http_proxy`.
  */
 import { BlockList, isIP } from 'node:net';
+import { unescape as percentDecode } from 'node:querystring';
 import type { ProxyAddress } from '@quorate/rpc/client';
 import { hideCredentials } from '../common/hide-credentials.ts';
 import type { ProxyVariables } from '../common/system.ts';
@@ -25,7 +26,7 @@ export function proxyOf(endpoint: Endpoint, env: ProxyVariables): ProxyAddress |
   return {
     host: hostname.replace(/^\[|\]$/g, ''),
     port: Number(port || 80),
-    credentials: username === '' ? undefined : [username, password].map(decodeURIComponent).join(':'),
+    credentials: username === '' ? undefined : percentDecode(`${username}:${password}`),
   };
 }
 
