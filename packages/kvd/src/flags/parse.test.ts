@@ -347,6 +347,17 @@ describe('ETCD_ environment variables', () => {
     expect(notes.map(({ facts }) => facts['name'])).toEqual(['ETCD_NAMES']);
   });
 
+  test.each([
+    ['DATA_DIR', '/var/lib/kvd', '/volume'],
+    ['LISTEN_CLIENT_URLS', 'http://0.0.0.0:2379', 'http://127.0.0.1:2379'],
+  ])('rejects an ETCD_%s that the preset of an image overrides', (name, preset, wanted) => {
+    const withEtcd = (value: string): Record<string, string> => ({ [`KVD_${name}`]: preset, [`ETCD_${name}`]: value });
+    expect(errorOf([], withEtcd(wanted)).message).toContain(
+      `ETCD_${name} has no effect, because KVD_${name} overrides it`,
+    );
+    expect(member([], withEtcd(preset)).given.size).toBe(1);
+  });
+
   test('falls back to ETCD_CONFIG_FILE', () => {
     const environment = { ETCD_CONFIG_FILE: '/nope' };
     expect(errorOf(['--name=a'], environment).message).toBe('open /nope: no such file or directory');
