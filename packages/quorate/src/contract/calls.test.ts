@@ -190,10 +190,10 @@ describe.each(handles)('%s with %s', (kind, _, memoryBudgetBytes) => {
         db.kv.txn({ success: [op.delete('condition')] }, stale),
         db.text.update('condition', () => 'lost', stale),
         atomically(db, async ({ text }) => text.put('condition', 'lost', stale)),
+        db.text.touch('condition', { ...stale, ttl: 60 }),
+        db.text.create('condition/new', 'lost', stale),
       ];
       expect(await Promise.all(rejected.map(failureOf))).toEqual(rejected.map(() => expect.any(TypeError)));
-      expect(await db.text.touch('condition', { ...stale, ttl: 60 })).toBe(false);
-      expect(await db.text.create('condition/new', 'lost', stale)).toBe(false);
       expect(await db.text.map('condition')).toEqual(new Map([['condition', 'kept']]));
     });
   });
@@ -417,12 +417,14 @@ describe.each(handles)('%s with %s', (kind, _, memoryBudgetBytes) => {
     });
   });
 
-  test('ignores the index that `map` passes to keepAliveOnce and status', async () => {
+  test('rejects the index that `map` passes to keepAliveOnce and status', async () => {
     const { lease, maintenance } = db;
     const { id } = await lease.grant(60);
-    const renewals = await Promise.all([id].map(lease.keepAliveOnce as (id: bigint) => Promise<unknown>, lease));
-    const statuses = await Promise.all([undefined].map(maintenance.status as () => Promise<unknown>, maintenance));
-    expect([renewals, statuses]).toMatchObject([[{ id, ttl: 60 }], [{ isLearner: false }]]);
+    const calls = [
+      ...[id].map(lease.keepAliveOnce as (id: bigint) => Promise<unknown>, lease),
+      ...[undefined].map(maintenance.status as () => Promise<unknown>, maintenance),
+    ];
+    expect(await Promise.all(calls.map(failureOf))).toEqual([expect.any(TypeError), expect.any(TypeError)]);
   });
 
   // This test runs last.
