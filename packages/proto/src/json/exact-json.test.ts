@@ -28,12 +28,13 @@ test('keeps the text of every number, and the contents of every string and name'
 });
 
 test('accepts exactly the numbers that JSON.parse accepts', () => {
+  /** Returns the position of the error, an empty string if it has none, or undefined without an error. */
   const errorOf = (parse: () => unknown): string | undefined => {
     try {
       parse();
       return undefined;
     } catch (error) {
-      return (error as Error).message;
+      return /position \d+/.exec((error as Error).message)?.[0] ?? '';
     }
   };
   const token = fc.constantFrom(...'-+.eE01 ', '1234567890123456789');
@@ -44,6 +45,10 @@ test('accepts exactly the numbers that JSON.parse accepts', () => {
     }),
     { numRuns: 2_000 },
   );
+});
+
+test('does not quote malformed text, which may be a password', () => {
+  expect(() => parseExactly('{"password":secret}', 10)).toThrow(new JsonError('the request is not valid JSON'));
 });
 
 test('limits the number of different names', () => {

@@ -106,6 +106,8 @@ function parse(text: string, original: string = text): unknown {
     return JSON.parse(text);
   } catch (error) {
     if (text !== original) parse(original);
-    throw new JsonError((error as SyntaxError).message);
+    // The rest of the message can quote the text around the mistake, which may be a password.
+    const position = / at position \d+/.exec((error as SyntaxError).message)?.[0] ?? '';
+    throw new JsonError(`the request is not valid JSON${position}`);
   }
 }
