@@ -32,10 +32,14 @@ export class StandbyGroup {
     options: { readonly signal?: AbortSignal } = {},
   ): Promise<Result> {
     if (typeof body !== 'function') return Promise.reject(new TypeError('run() requires a function'));
-    const result = this.#run(body, parseOptions('run', options, { signal: 'signal' }).signal);
-    // It rejects only when the application asks it to stop, which is not an unhandled error.
-    result.catch(() => undefined);
-    return result;
+    try {
+      const result = this.#run(body, parseOptions('run', options, { signal: 'signal' }).signal);
+      // It rejects only when the application asks it to stop, which is not an unhandled error.
+      result.catch(() => undefined);
+      return result;
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   async #run<Result>(
