@@ -293,6 +293,37 @@ describe('a cache', () => {
     expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
   });
 
+  test('a hung loader blocks its key for a minute by default', async () => {
+    const { clock, here, there } = await setUp();
+    const outcomes: unknown[] = [];
+    void here.get('1', () => new Promise(() => {})).catch((error) => outcomes.push(error.name));
+    await clock.run(10);
+    void there.get('1', () => 'Ada').then((name) => outcomes.push(name));
+    await clock.run(59_000);
+    expect(outcomes).toEqual([]);
+    await clock.run(2_000);
+    expect(outcomes).toEqual(['TimeoutError', 'Ada']);
+  });
+
+  test("callers cannot change each other's value, and the loader keeps its own", async () => {
+    const { here, there, value } = await setUp();
+    const loaded = { users: [{ name: 'Ada' }] };
+    for (const cache of [here, here, there]) {
+      const shared = (await value(cache.get('1', () => loaded))) as typeof loaded;
+      expect(() => (shared.users[0]!.name = 'Bob')).toThrow(TypeError);
+      expect(() => shared.users.pop()).toThrow(TypeError);
+    }
+    loaded.users.pop();
+    expect(await here.get('1')).toEqual({ users: [{ name: 'Ada' }] });
+  });
+
+  test('rejects a value that would lose its content, and releases its claim', async () => {
+    const { here, there, value } = await setUp();
+    await expect(value(here.set('1', new Map()))).rejects.toThrow('cannot encode entry.value as JSON');
+    await expect(value(here.get('1', () => new Map()))).rejects.toThrow('because it is a Map');
+    expect(await value(there.get('1', () => 'Ada'))).toBe('Ada');
+  });
+
   test('a caller that times out does not cancel the load for the others', async () => {
     const { here, value } = await setUp();
     const loaded = new Deferred<string>();

@@ -38,7 +38,7 @@ export interface CacheOptions {
   readonly localBytesMax?: number;
   /**
    * Milliseconds that a loader may run. After that, `get` rejects with a `TimeoutError` and another
-   * process can load the value. Default: no limit.
+   * process can load the value. Default: 60,000. `Infinity` disables the limit.
    */
   readonly loaderTimeoutMs?: number | undefined;
   /**
@@ -74,6 +74,7 @@ const optionNames: OptionTable<CacheOptions> = {
 const setNames: OptionTable<CacheSetOptions> = { ...limitNames, ttl: 'number' };
 const loadNames: OptionTable<CacheLoadOptions> = { ...setNames, loaderTimeoutMs: 'number' };
 const localBytesDefault = 16 * 1024 * 1024;
+const loaderTimeoutDefaultMs = 60_000;
 const warningIntervalMs = 60_000;
 const outagePollMs = 500;
 
@@ -84,8 +85,8 @@ const outagePollMs = 500;
  * another one takes over. Each process also keeps recently used values in memory, where changes
  * arrive within milliseconds. While the cluster is unreachable, each process loads values itself.
  *
- * Values are stored as JSON; use null for a missing record. Do not modify a value: all callers in a
- * process share the same object.
+ * Values are stored as JSON; use null for a missing record. A returned value is deeply frozen, because
+ * all callers in a process share it. To modify it, make a copy with `structuredClone`.
  *
  * - If a key is deleted during its load, the value is returned but not cached, because it may be
  *   stale.
@@ -206,7 +207,8 @@ export class Cache<Value = unknown> {
   }
 
   #startLoad(key: string, load: Loader<Value>, options: CacheLoadOptions | undefined): Promise<Found<Value>> {
-    const { ttl = this.#options.ttl, loaderTimeoutMs: timeoutMs = this.#options.loaderTimeoutMs } = options ?? {};
+    const ttl = options?.ttl ?? this.#options.ttl;
+    const timeoutMs = options?.loaderTimeoutMs ?? this.#options.loaderTimeoutMs ?? loaderTimeoutDefaultMs;
     checkEntryTtl(ttl);
     checkLoaderTimeout(timeoutMs);
     const timeoutError = (): unknown =>

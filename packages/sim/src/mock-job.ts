@@ -1,6 +1,6 @@
 /** A factory for the jobs that applications pass to a handler in their unit tests. */
 import { compare } from '@quorate/client';
-import { checkDelay, type OptionTable, parseOptions } from '@quorate/client/internal';
+import { checkDelay, encodeJson, type OptionTable, parseOptions } from '@quorate/client/internal';
 import type { Job } from '@quorate/recipes/queue';
 
 /** The members of a {@link MockJob} that a test can set. */
@@ -66,9 +66,7 @@ export function mockJob<Data>(members: MockJobMembers<Data>): MockJob<Data> {
     },
     updateProgress: async (progress: unknown): Promise<boolean> => {
       if (signal.aborted) return false;
-      const stored = throughJson(progress);
-      if (stored === undefined) throw new TypeError(`progress must be a JSON value, not ${typeof progress}`);
-      job.progressUpdates.push(stored);
+      job.progressUpdates.push(JSON.parse(encodeJson(progress, 'progress')));
       return true;
     },
     updateData: async (next: Data): Promise<boolean> => {
@@ -81,6 +79,6 @@ export function mockJob<Data>(members: MockJobMembers<Data>): MockJob<Data> {
   return job;
 }
 
-function throughJson<Value>(value: Value): Value {
-  return JSON.parse(JSON.stringify({ value })).value;
+function throughJson<Data>(data: Data): Data {
+  return JSON.parse(encodeJson({ data }, 'job')).data;
 }

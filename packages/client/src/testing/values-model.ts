@@ -87,7 +87,7 @@ export async function addPrefixReader({ auth }: Pick<Client, 'auth'>, reader: St
   await auth.roleGrantPermission('reader', 'READ', readablePrefix, { prefix: true });
   await auth.enable();
   // Random steps rarely combine this user with an empty range outside a namespace.
-  for (const bounds of [{ start: 'z' }, { end: '' }, { start: 'a2', end: 'a1' }])
+  for (const bounds of [{ start: 'b' }, { end: 'a' }, { start: 'a2', end: 'a1' }])
     deepStrictEqual(await reader.text.count(readablePrefix, bounds), 0);
   await rejects(reader.text.count(''), { code: 'permissionDenied' });
   await rejects(reader.text.getMany([readablePrefix, 'other']), { code: 'permissionDenied' });
@@ -168,8 +168,9 @@ class StepCheck {
         deepStrictEqual(await values.touch(argument, { ttl: 3_600 }), old !== undefined);
         return deepStrictEqual(Number.isFinite(await values.ttl(argument)), old !== undefined);
       case 'count': {
-        const { bounds, selected } = this.#range();
-        return deepStrictEqual(await this.#readerOf([prefix]).count(argumentOf(prefix), bounds), selected.length);
+        const { bounds, selected, isValid } = this.#range(false);
+        const counted = this.#readerOf([prefix]).count(argumentOf(prefix), bounds);
+        return isValid ? deepStrictEqual(await counted, selected.length) : rejects(counted, TypeError);
       }
       case 'deletePrefix':
         return this.#deletePrefix(values);
@@ -204,10 +205,10 @@ class StepCheck {
     const { prefix, reverse, limit, key: choice } = this.#step;
     const { db, stored } = this.#world;
     const numberAt = (key: string): number | undefined => stored.get(this.#base + key);
-    const { bounds, selected } = this.#range();
+    const { bounds, selected, isValid } = this.#range(reverse);
     const listed = (reverse ? selected.reverse() : selected).slice(0, limit || undefined);
-    // The other steps cover keys that are not UTF-8.
-    const lists = !listed.some((key) => key.includes('\xff'));
+    // The other steps cover invalid bounds, and keys that are not UTF-8.
+    const lists = isValid && !listed.some((key) => key.includes('\xff'));
     const changed = this.#key(choice);
     const entries = lists ? listed.map((key) => [textOf(key), numberAt(key)]) : [];
     const expected = [numberAt(changed), keys.map(numberAt), entries];
@@ -225,38 +226,48 @@ class StepCheck {
 
   async #deletePrefix(values: Values<unknown>): Promise<void> {
     const { prefix } = this.#step;
-    const { bounds, selected, start = prefix, end = prefix } = this.#range();
+    const { bounds, selected, start, isValid } = this.#range(false);
     const deleted = values.deletePrefix(argumentOf(prefix), bounds);
-    const successor = prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
-    if (prefix === '' || start < prefix || end > successor) return rejects(deleted, TypeError);
+    if (prefix === '' || start === '' || !isValid) return rejects(deleted, TypeError);
     deepStrictEqual(await deleted, selected.length);
     for (const key of selected) this.#world.stored.delete(this.#base + key);
   }
 
   async #list(method: 'scan' | 'map' | 'pages' | 'keys'): Promise<void> {
     const { prefix, reverse, limit = 0, pageKeys } = this.#step;
-    const { bounds, selected } = this.#range();
+    const { bounds, selected, isValid } = this.#range(reverse);
     const after = this.#bound(this.#step.after) ?? '';
     const size = method === 'pages' ? { limit: pageKeys } : { limit, pageKeys };
-    const options = { ...bounds, ...size, reverse, after: argumentOf(after) };
+    const skipped: unknown[] = [];
+    const onInvalid = (error: unknown): void => void skipped.push(error);
+    const options = { ...bounds, ...size, reverse, after: argumentOf(after), onInvalid };
     const listed = collect(this.#readerOf([prefix])[method](argumentOf(prefix), options));
-    if (after !== '' && (reverse ? !after.startsWith(prefix) : after < prefix)) return rejects(listed, TypeError);
+    if (!isValid || (after !== '' && !this.#isBound(after))) return rejects(listed, TypeError);
 
     const keys = selected.filter((key) => after === '' || (reverse ? key < after : key > after));
-    const all = (reverse ? keys.reverse() : keys).map((key) => [textOf(key), this.#valueAt(key)] as const);
-    const scan = all.slice(0, limit || undefined);
-    const expected = { scan, map: [...new Map(scan)], keys: scan.map(([key]) => key), pages: paged(all, pageKeys) };
-    deepStrictEqual(await listed, expected[method]);
+    const read = (reverse ? keys.reverse() : keys).slice(0, (method !== 'pages' && limit) || undefined);
+    const scan = read.filter((key) => !key.includes('\xff')).map((key) => [textOf(key), this.#valueAt(key)] as const);
+    const expected = { scan, map: scan, keys: scan.map(([key]) => key), pages: paged(scan, pageKeys) };
+    deepStrictEqual([await listed, skipped.length], [expected[method], read.length - scan.length]);
   }
 
-  #range() {
+  #range(reverse: boolean) {
     const [start, end] = [this.#bound(this.#step.start), this.#bound(this.#step.end)];
+    const isSwapped = reverse && start !== undefined && end !== undefined && start > end;
+    const isValid = (!start || this.#isBound(start)) && (end === undefined || this.#isBound(end)) && !isSwapped;
     const bounds = {
       ...(start !== undefined && { start: argumentOf(start) }),
       ...(end !== undefined && { end: argumentOf(end) }),
     };
     const selected = this.#underPrefix.filter((key) => key >= (start ?? '') && (end === undefined || key < end));
-    return { start, end, bounds, selected };
+    return { start, bounds, selected, isValid };
+  }
+
+  /** Returns true for a key of the prefix, and for the first key after them. */
+  #isBound(key: string): boolean {
+    const { prefix } = this.#step;
+    const successor = prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
+    return key.startsWith(prefix) || key === successor;
   }
 
   #bound(choice: Step['start']): string | undefined {

@@ -1,7 +1,6 @@
 /** Tests `include` inside `atomically`. Those of jobs are in the queue's package. */
 import { KvError } from '@quorate/proto';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { replaceSystem, system } from '../common/system.ts';
+import { describe, expect, test, vi } from 'vitest';
 import { compare, op } from '../kv/txn.ts';
 import { Election } from '../locks/election.ts';
 import { Mutex } from '../locks/mutex.ts';
@@ -188,16 +187,12 @@ describe.each<[string, (space: Space) => Promise<ReturnType<typeof exists>>]>([
   });
 });
 
-test("a recipe's operations cause a warning only if they come from another handle", async () => {
+test("a recipe's operations are rejected if they come from another handle", async () => {
   const { cluster, client } = setup();
-  const warn = vi.fn();
-  onTestFinished(replaceSystem({ ...system(), warn }));
   const partOf = (space: Space): Part => ({ ops: scopedOps(space, [op.put('raw', '2')]) });
   await commit(client.namespace('a/'), partOf(client.namespace('a/')));
-  expect(warn).not.toHaveBeenCalled();
-  await commit(client, partOf(cluster.client()));
-  expect(warn.mock.calls).toEqual([[expect.stringContaining('a job of another client or embedded store')]]);
-  expect(cluster.state).toEqual({ 'a/own': '1', 'a/raw': '2', own: '1', raw: '2' });
+  await expect(commit(client, partOf(cluster.client()))).rejects.toThrow('a job of another client or embedded store');
+  expect(cluster.state).toEqual({ 'a/own': '1', 'a/raw': '2' });
 });
 
 describe('misuse', () => {

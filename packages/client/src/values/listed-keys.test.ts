@@ -5,7 +5,10 @@ import { warningsOf } from '../testing/warnings.ts';
 import { atomically } from './atomically.ts';
 
 const keyOf = (...bytes: number[]): Buffer => Buffer.from([...Buffer.from('k/'), ...bytes]);
-const collision = /decodes to the same UTF-8 text as another key.*toString\('hex'\).*kv\.get/;
+const invalidKey = {
+  name: 'InvalidValueError',
+  message: expect.stringMatching(/Buffer\.from\('6b2f80', 'hex'\) is not valid UTF-8.*kv\.get/),
+};
 
 /** Writes all keys at one revision. */
 function clientWith(...keys: (Buffer | string)[]) {
@@ -20,37 +23,26 @@ async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
   return found;
 }
 
-test.for([
-  ['two binary keys', [keyOf(0x80), keyOf(0x80, 0x41), keyOf(0x81)]],
-  ['a binary key and a valid one', [keyOf(0x80), keyOf(0x80, 0x41), 'k/\uFFFD']],
-] as const)('a Map rejects %s with the same text', async ([, keys]) => {
-  const client = clientWith(...keys);
-  const { text } = client;
-  await warningsOf(async () => {
-    for (const reverse of [false, true]) {
-      await expect(text.map('k/', { reverse })).rejects.toThrow(collision);
-      await expect(text.map('k/', { reverse, pageKeys: 1 })).rejects.toThrow(collision);
-      await expect(all(text.pages('k/', { reverse }))).rejects.toThrow(collision);
-      expect(await all(text.pages('k/', { reverse, limit: 1 }))).toHaveLength(3);
-    }
-    for (const options of [{}, { readOnly: true }] as const)
-      await expect(atomically(client, (atomic) => atomic.text.map('k/'), options)).rejects.toThrow(collision);
-    await expect(text.follow('k/')).rejects.toThrow(collision);
-    expect([(await all(text.scan('k/'))).length, (await all(text.keys('k/'))).length]).toEqual([3, 3]);
-  });
+test('every listing rejects a key that is not UTF-8', async () => {
+  const client = clientWith(keyOf(0x80));
+  for (const values of [client.text, client.bytes as unknown as typeof client.text]) {
+    await expect(values.map('k/')).rejects.toMatchObject(invalidKey);
+    for (const method of ['scan', 'keys', 'pages'] as const)
+      await expect(all<unknown>(values[method]('k/'))).rejects.toMatchObject(invalidKey);
+  }
+  for (const options of [{}, { readOnly: true }] as const)
+    await expect(atomically(client, (atomic) => atomic.text.map('k/'), options)).rejects.toMatchObject(invalidKey);
 });
 
-test.for(['scan', 'keys', 'pages', 'map', 'follow'] as const)('%s warns once about binary keys', async (method) => {
-  const { text } = clientWith(keyOf(0x80, 1), keyOf(0x80, 2));
-  const warnings = await warningsOf(async () => {
-    if (method === 'map') expect((await text.map('k/')).size).toBe(2);
-    else if (method === 'follow') (await text.follow('k/')).close();
-    else await all<unknown>(text[method]('k/'));
-  });
-  expect(warnings).toEqual([expect.stringMatching(/Buffer\.from\('6b2f8001', 'hex'\) is not valid UTF-8.*kv\.get/)]);
+test('onInvalid skips such a key', async () => {
+  const { text } = clientWith(keyOf(0x80), 'k/\uFFFD');
+  const onInvalid = vi.fn();
+  expect([...(await text.map('k/', { onInvalid }))]).toEqual([['k/\uFFFD', '1']]);
+  expect(await all(text.keys('k/', { onInvalid }))).toEqual(['k/\uFFFD']);
+  expect(onInvalid.mock.calls).toMatchObject([[invalidKey], [invalidKey]]);
 });
 
-test('valid keys with U+FFFD, and the keys of a binary namespace, cause no warning', async () => {
+test('valid keys with U+FFFD, and the keys of a binary namespace, are listed', async () => {
   const client = clientWith('k/\uFFFD', 'k/\uFFFD\uFFFD', Buffer.from([0xff, 0x61]));
   const warnings = await warningsOf(async () => {
     expect([...(await client.text.map('k/')).keys()]).toEqual(['k/\uFFFD', 'k/\uFFFD\uFFFD']);
@@ -61,45 +53,39 @@ test('valid keys with U+FFFD, and the keys of a binary namespace, cause no warni
   expect(warnings).toEqual([]);
 });
 
-test('a key whose value is skipped collides with nothing', async () => {
-  const client = clientWith(keyOf(0x80));
-  await client.text.put(keyOf(0x81), '{');
-  await warningsOf(async () => expect((await client.json.map('k/', { onInvalid() {} })).size).toBe(1));
-});
-
-test.for([
-  ['before', ['{', '{', '1']],
-  ['after', ['1', '{', '{']],
-] as const)('follow ignores the keys that it skips %s a valid one with their text', async ([, values]) => {
-  const cluster = new MiniCluster();
-  const keys = values.map((_, i) => keyOf(0x80 + i));
-  cluster.apply(values.map((value, i) => op.put(keys[i]!, value)));
+test('follow reports such a key, whose deletion removes no valid key with the same text', async () => {
+  const { text } = clientWith(keyOf(0x80), 'k/\uFFFD');
   const onInvalid = vi.fn();
-  await warningsOf(async () => {
-    const map = await cluster.client().json.follow('k/', { onInvalid });
-    expect([...map]).toEqual([['k/\uFFFD', 1]]);
-    cluster.apply([op.delete(keys[1]!), op.put(keyOf(0x90), '{')]);
-    await cluster.clock.run(10);
-    expect([...map]).toEqual([['k/\uFFFD', 1]]);
-    cluster.apply([op.delete(keys[values.indexOf('1')]!)]);
-    await cluster.clock.run(10);
-    expect(map.size).toBe(0);
-    map.close();
-  });
-  expect(onInvalid.mock.calls.map(([error]) => error.name)).toEqual(Array(3).fill('InvalidValueError'));
+  const map = await text.follow('k/', { onInvalid });
+  await text.delete(keyOf(0x80));
+  await text.put('k/last', '2');
+  await vi.waitFor(() => expect(Object.fromEntries(map)).toEqual({ 'k/\uFFFD': '1', 'k/last': '2' }));
+  map.close();
+  expect(onInvalid.mock.calls).toMatchObject([[invalidKey]]);
 });
 
-test('a followed map reports a later collision, but not a rewritten or replaced key', async () => {
+test('a watch reports and skips the changes of such a key', async () => {
   const { text } = clientWith(keyOf(0x80));
   const onInvalid = vi.fn();
-  await warningsOf(async () => {
-    const map = await text.follow('k/', { onInvalid });
-    await text.put(keyOf(0x80), 'rewritten');
-    await text.delete(keyOf(0x80));
-    await text.put(keyOf(0x81), 'replaced');
-    await text.put(keyOf(0x82), 'collides');
-    await vi.waitFor(() => expect(map.get('k/\uFFFD')).toBe('collides'));
-    map.close();
-  });
-  expect(onInvalid.mock.calls.map(([error]) => error.message)).toEqual([expect.stringContaining('6b2f82')]);
+  const watcher = text.watch('k/', { onInvalid });
+  await watcher.created;
+  await text.put(keyOf(0x80), '1');
+  await text.delete(keyOf(0x80));
+  await text.put('k/last', '2');
+  expect((await watcher.next()).value).toMatchObject({ key: 'k/last' });
+  watcher.cancel();
+  expect(onInvalid.mock.calls).toMatchObject([[invalidKey], [invalidKey]]);
+});
+
+test('exact watches and follows any key', async () => {
+  const { text } = clientWith(keyOf(0x80));
+  const map = await text.follow(keyOf(0x80), { exact: true });
+  const watcher = text.watch(keyOf(0x80), { exact: true });
+  await watcher.created;
+  expect([...map.values()]).toEqual(['0']);
+  await text.delete(keyOf(0x80));
+  expect(await watcher.next()).toMatchObject({ done: false, value: { value: undefined } });
+  await vi.waitFor(() => expect(map.size).toBe(0));
+  map.close();
+  watcher.cancel();
 });

@@ -1,14 +1,14 @@
 /** A read-only Map that mirrors the keys under a prefix. */
 import { inspect, types } from 'node:util';
 import { type KeyValue, KvError, Status } from '@quorate/proto';
-import { type Bytes, toBuffer } from '../common/bytes.ts';
+import { type Bytes, exactText, toBuffer } from '../common/bytes.ts';
 import { errorText } from '../common/errors.ts';
 import { callListener, warn } from '../common/listener.ts';
 import type { Limits } from '../common/time-limits.ts';
 import { type KeyCopy, LiveRange } from '../space/live-range.ts';
 import type { Space } from '../space/space.ts';
 import { InvalidValues } from './invalid-values.ts';
-import { collisionError, listedKey, mayCollide } from './listed-keys.ts';
+import { listedKey } from './listed-keys.ts';
 import { InvalidValueError } from './value-codec.ts';
 
 /** A change to a {@link LiveMap}. `value` is undefined if the key was deleted. */
@@ -41,8 +41,7 @@ export interface LiveMapOptions<Value> {
   readonly onChange?: (change: MapChange<Value>) => void;
   /**
    * Called with the error for an invalid value. The map keeps the key's last valid value. It is also
-   * called when a binary key replaces another that decodes to the same text. Default: emits a process
-   * warning.
+   * called for a key that is not valid UTF-8, which the map omits. Default: emits a process warning.
    */
   readonly onInvalid?: (error: unknown) => void;
   /**
@@ -84,10 +83,6 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
   readonly #done = new AbortController();
   readonly #range: LiveRange;
   readonly #invalid: InvalidValues;
-  /** The bytes, in hex, behind each entry whose text several keys can decode to. */
-  readonly #ambiguousKeys = new Map<string, string>();
-  /** The first collision of two keys in the initial load. */
-  #collision: Error | undefined;
   /** True once the initial load has completed. */
   #isOpen = false;
   /** The last reported problem, or undefined if there is none. */
@@ -120,7 +115,6 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     map.done.addEventListener('abort', () => signal?.removeEventListener('abort', close), { once: true });
     try {
       await map.#range.load({ signal: map.done, ...(timeoutMs === undefined ? {} : { timeoutMs }) });
-      if (map.#collision !== undefined) throw map.#collision;
     } catch (error) {
       map.close();
       throw error;
@@ -214,25 +208,16 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     };
   }
 
-  /** Records which key an entry belongs to, and reports if it was another one's. */
-  #checkCollision(text: string, key: Buffer): void {
-    const [known, hex] = [this.#ambiguousKeys.get(text), key.toString('hex')];
-    this.#ambiguousKeys.set(text, hex);
-    if (known === undefined || known === hex) return;
-    if (this.#isOpen) this.#invalid.report(collisionError(key));
-    else this.#collision ??= collisionError(key);
-  }
-
   #put(kv: KeyValue): void {
+    let key: string;
     let value: Value;
     try {
+      key = this.#options.exact === true ? kv.key.toString() : listedKey(kv);
       value = this.#options.read(kv);
     } catch (error) {
       this.#invalid.report(error);
       return;
     }
-    const key = listedKey(kv.key);
-    if (mayCollide(key)) this.#checkCollision(key, kv.key);
     // Other thenables cannot cause an unhandled rejection, and `then` would start a lazy one.
     if (types.isPromise(value)) this.#reportRejection(value, key, kv.modRevision);
     const previous = this.#values.get(key);
@@ -247,9 +232,8 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
   }
 
   #delete(key: string, bytes: Buffer): void {
-    // The entry may belong to another key with the same text.
-    if (mayCollide(key) && this.#ambiguousKeys.get(key) !== bytes.toString('hex')) return;
-    this.#ambiguousKeys.delete(key);
+    // The text of an omitted key may be that of a valid one.
+    if (this.#options.exact !== true && exactText(bytes) === undefined) return;
     const previous = this.#values.get(key);
     if (this.#values.delete(key)) this.#notify({ key, value: undefined, previous });
   }

@@ -5,6 +5,7 @@ import type { WatchEvent } from '../calls/api.ts';
 import type { AsyncReader } from '../common/mailbox.ts';
 import type { Watcher, WatchOptions } from '../watches/watch.ts';
 import { InvalidValues } from './invalid-values.ts';
+import { listedKey } from './listed-keys.ts';
 
 /** A put or delete of a key. */
 export interface ValueChange<Value> {
@@ -20,8 +21,8 @@ export interface ValueWatchOptions extends Pick<WatchOptions, 'startRevision' | 
   /** Matches only this exact key instead of treating it as a prefix. */
   readonly exact?: boolean;
   /**
-   * Called with the error for a value that cannot be decoded, which is then skipped. Default: emits
-   * a process warning.
+   * Called with the error for a key or value that cannot be decoded, which is then skipped. Default:
+   * emits a process warning.
    */
   readonly onInvalid?: (error: unknown) => void;
 }
@@ -36,6 +37,8 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
   readonly created: Promise<void>;
   readonly #watcher: Watcher;
   readonly #read: (kv: KeyValue) => Value;
+  /** True if only one key is watched, which the caller knows even if it is not text. */
+  readonly #isExact: boolean;
   readonly #invalid: InvalidValues;
   readonly #signal: AbortSignal | undefined;
   #changes = new Fifo<ValueChange<Value>>();
@@ -46,9 +49,9 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
   constructor(
     watcher: Watcher,
     read: (kv: KeyValue) => Value,
-    onInvalid: ValueWatchOptions['onInvalid'],
-    signal?: AbortSignal,
+    { exact = false, onInvalid, signal }: ValueWatchOptions,
   ) {
+    this.#isExact = exact;
     this.#signal = signal;
     this.#watcher = watcher;
     this.#read = read;
@@ -100,13 +103,10 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
   }
 
   #take({ type, kv }: WatchEvent): void {
-    const [key, revision] = [kv.key.toString(), kv.modRevision];
-    if (type === EventEventType.DELETE) {
-      this.#changes.push({ key, value: undefined, revision });
-      return;
-    }
     try {
-      this.#changes.push({ key, value: this.#read(kv), revision });
+      const key = this.#isExact ? kv.key.toString() : listedKey(kv);
+      const value = type === EventEventType.DELETE ? undefined : this.#read(kv);
+      this.#changes.push({ key, value, revision: kv.modRevision });
     } catch (error) {
       this.#invalid.report(error);
     }

@@ -2,7 +2,7 @@
  * The keys and values of pub/sub. A channel's value is the messages of one write, each with a
  * header: its kind (1 byte), its position in the write and its length (4 bytes each, big-endian).
  */
-import { jsonCodec } from '@quorate/client/internal';
+import { encodeJson, textCodec } from '@quorate/client/internal';
 
 export const channelPrefix = 'pubsub/channels/';
 export const publisherPrefix = 'pubsub/publishers/';
@@ -21,7 +21,7 @@ const headerBytes = 9;
 
 /** Serializes a message, so that the caller can modify it afterward. */
 export function toPayload(message: unknown): Payload {
-  return message instanceof Uint8Array ? Buffer.from(message) : (jsonCodec.encode(message) as string);
+  return message instanceof Uint8Array ? Buffer.from(message) : encodeJson(message, 'message');
 }
 
 export function fromPayload(payload: Payload): unknown {
@@ -45,7 +45,7 @@ export function encodeFrames(frames: readonly Frame[]): Buffer {
   return value;
 }
 
-/** Throws RangeError if the value is malformed. Binary payloads are copies. */
+/** Throws if the value is malformed. Binary payloads are copies. */
 export function decodeFrames(value: Buffer): Frame[] {
   const frames: Frame[] = [];
   for (let offset = 0; offset < value.length; ) {
@@ -53,7 +53,8 @@ export function decodeFrames(value: Buffer): Frame[] {
     const start = offset + headerBytes;
     const end = start > value.length ? start : start + value.readUInt32BE(offset + 5);
     if (kind > Kind.binary || end > value.length) throw new RangeError('it was not written by publish');
-    const payload = kind === Kind.json ? value.toString('utf8', start, end) : Buffer.from(value.subarray(start, end));
+    const bytes = value.subarray(start, end);
+    const payload = kind === Kind.json ? textCodec.decode(bytes) : Buffer.from(bytes);
     frames.push({ position: value.readUInt32BE(offset + 1), payload });
     offset = end;
   }

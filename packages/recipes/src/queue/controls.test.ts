@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest';
 import { type Job, JobCanceledError, NoResultError, Queue } from '../queue.ts';
-import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
+import { collect, QueueCluster } from './testing/queue-cluster.ts';
 
 const never = (): Promise<never> => new Promise(() => {});
 const aborted = ({ signal }: Job<string>): Promise<unknown> =>
@@ -100,9 +100,8 @@ describe('a worker', () => {
     expect(await activeAfter(10)).toBe(1 + 5);
     worker.concurrency = 2;
     expect([await activeAfter(10), await activeAfter(1_500)]).toEqual([1 + 5, 1 + 2]);
-    const warnings = captureWarnings();
-    worker.concurrency = 0;
-    expect([worker.concurrency, warnings]).toEqual([2, [expect.stringContaining('concurrency must be 1 or more')]]);
+    expect(() => (worker.concurrency = 0)).toThrow('concurrency must be 1 or more');
+    expect(worker.concurrency).toBe(2);
   });
 });
 
@@ -276,6 +275,23 @@ describe('updateData', () => {
     expect(await queue.get('a')).toMatchObject({ data: 'second' });
   });
 
+  test('rejects data and progress that would lose their content', async () => {
+    const { cluster, clock, queue } = setUp();
+    const lossy = { to: new Set(['ada']) } as never;
+    await expect(queue.add(lossy)).rejects.toThrow('cannot encode job.data.to as JSON');
+    expect(() => queue.prepare(lossy)).toThrow('cannot encode job.data.to as JSON');
+    await queue.add('old');
+    const errors: unknown[] = [];
+    cluster.work(async (job) => {
+      errors.push(await job.updateData(lossy).catch(String), await job.updateProgress(0 / 0).catch(String));
+    });
+    await clock.run(100);
+    expect(errors).toEqual([
+      expect.stringContaining('job.data.to as JSON'),
+      expect.stringContaining('progress as JSON'),
+    ]);
+  });
+
   test('stores nothing after the attempt has timed out, and rejects what is not JSON', async () => {
     const { cluster, clock, queue } = setUp();
     await queue.add('old', { id: 'a', attempts: 1, attemptTimeoutMs: 100 });
@@ -288,7 +304,7 @@ describe('updateData', () => {
     await clock.run(300);
     expect(results).toEqual([
       expect.stringMatching(/^TypeError/),
-      expect.stringMatching(/must be a JSON value/),
+      expect.stringMatching(/^TypeError: cannot encode a value of type undefined/),
       false,
     ]);
     expect(await queue.get('a')).toMatchObject({ state: 'dead', data: 'old' });

@@ -10,6 +10,7 @@ import { sleep } from '@quorate/base';
 import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
 import {
   type BatchedTxnResult,
+  encodeJson,
   isLeaseNotFound,
   isNoSpace,
   isTooLarge,
@@ -185,7 +186,7 @@ export class JobStore<Data> {
     if (result === undefined) return [...ops, op.delete(keys.result(id))];
     const record: StoredResult = { value: result.value, createRevision: claim.record.createRevision };
     const expiry = keys.expiry(this.#db.clock.wallMs() + stored.keepResultMs, id);
-    return [...ops, op.put(keys.result(id), JSON.stringify(record)), op.put(expiry, `${resultTag}${id}`)];
+    return [...ops, op.put(keys.result(id), encodeJson(record, 'result')), op.put(expiry, `${resultTag}${id}`)];
   }
 
   async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<FinishResult> {

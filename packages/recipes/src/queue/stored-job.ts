@@ -19,7 +19,10 @@ export interface JobOptions {
    * concurrency slot for up to ten more seconds. Default: the worker's.
    */
   readonly attemptTimeoutMs?: number | undefined;
-  /** Keeps the handler's return value for `Queue.result` for at least this many milliseconds. */
+  /**
+   * Keeps the handler's return value for `Queue.result` for at least this many milliseconds. If that value is
+   * not JSON or does not fit, the job still completes, its worker warns, and `result` rejects with `NoResultError`.
+   */
   readonly keepResultMs?: number | undefined;
 }
 
