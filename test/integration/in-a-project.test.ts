@@ -1,6 +1,15 @@
 /** A member inside an application's project: its files, its location and the framework's logger. */
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { needs } from '@quorate/base/testing';
@@ -90,13 +99,25 @@ test.each([false, true])(
   },
 );
 
-test.each([false, true])('warns once inside a build output; shared: %s', async (shared) => {
-  const logger = new NestLogger();
-  const dataDir = join(newProject().project, '.next', 'standalone', 'data');
-  await using _db = await open({ dataDir, shared, logger });
-  expect(logger.lines.filter(([, message]) => String(message).includes('the next build will delete'))).toEqual([
-    ['warn', expect.any(String), expect.objectContaining({ path: dataDir, framework: 'Next.js' })],
-  ]);
+test.each([false, true])('rejects a build output, and says how to move a store; shared: %s', async (shared) => {
+  const { project } = newProject();
+  const [outside, output] = [join(project, 'store'), join(project, '.next')];
+  const dataDir = join(output, 'data');
+  await expect(open({ dataDir, shared })).rejects.toThrow('the next Next.js build deletes');
+  expect(existsSync(output)).toBe(false);
+
+  await using first = await open({ dataDir: outside, shared });
+  await first.text.put('key', 'value');
+  await first.close();
+  mkdirSync(output);
+  renameSync(outside, dataDir);
+  const names = readdirSync(dataDir);
+  await expect(open({ dataDir, shared })).rejects.toThrow('move the whole directory');
+  expect(readdirSync(dataDir)).toEqual(names);
+
+  renameSync(dataDir, outside);
+  await using moved = await open({ dataDir: outside, shared });
+  expect(await moved.text.get('key')).toBe('value');
 });
 
 test("a member and a client accept NestJS's logger", async () => {

@@ -33,4 +33,12 @@ export type { PeerLocator } from './peer-locator.ts';
 export { type FoundReplica, PeerSearch, type SearchResult } from './peer-search.ts';
 export { readSeatFile, recoverSeat, removeSeatFile, type SeatRecord, writeSeatFile } from './seat-file.ts';
 export { Startup, startMember } from './startup.ts';
+export {
+  corruptTuningError,
+  readTuningFile,
+  recordKvdTuning,
+  rememberedNames,
+  type TuningRecord,
+  updateTuningFile,
+} from './tuning-file.ts';
 export { WaitingLog } from './waiting-log.ts';

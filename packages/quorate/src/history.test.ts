@@ -95,7 +95,7 @@ describe('updates never run out of space', () => {
 
 test.each<[string, Tuning]>([
   ['a larger quota', { autoCompaction: false, quotaBackendBytes: 12_000_000 }],
-  ['automatic compaction', { quotaBackendBytes: 3_000_000 }],
+  ['automatic compaction', { autoCompaction: true, quotaBackendBytes: 3_000_000 }],
 ])('a member full of history accepts writes after a restart with %s', async (_name, tuning) => {
   const dataDir = mkdtempSync(join(tmpdir(), 'quorate-history-'));
   directories.push(dataDir);

@@ -56,7 +56,10 @@ test.each([
   [{ memoryBudgetBytes: 512 }, 'open has no option "memoryBudgetBytes"; it belongs in tuning'],
   [{ tuning: { quotaBackendBytes: false } }, 'quotaBackendBytes must be a number, not false'],
   [{ tuning: { rowCacheBytes: 1 } }, 'tuning.rowCacheBytes has no effect with inMemory'],
-  [{ tuning: { autoCompaction: { mode: 'periodic', periodMs: 1, revisions: 1 } } }, 'autoCompaction must be false,'],
+  [
+    { tuning: { autoCompaction: { mode: 'periodic', periodMs: 1, revisions: 1 } } },
+    'autoCompaction must be true, false,',
+  ],
   [{ tuning: { autoCompaction: { mode: 'revision', revisions: 1, keep: 1 } } }, 'autoCompaction has no option "keep"'],
   [{ cluster: { state: 'Existing' } }, "state must be one of new, existing, not 'Existing'"],
   [{ auth: true }, /^open has no option "auth"; .* call db\.auth\.enable\(\)$/],

@@ -307,7 +307,7 @@ test.each([
   [{ inMemory: true, tuning: { heartbeatMs: 600 } }, 'electionMs (1000) must be at least twice heartbeatMs (600)'],
   [
     { inMemory: true, tuning: { autoCompaction: '1h' } },
-    "autoCompaction must be false, { mode: 'periodic', periodMs }",
+    "autoCompaction must be true, false, { mode: 'periodic', periodMs }",
   ],
   [{ inMemory: true, cluster: { member: {} } }, 'cluster has no option "member"; it is called members'],
   [{ inMemory: true, cluster: { members: {}, peerSecretFile: '' } }, 'peerSecretFile must name a file'],

@@ -3,6 +3,7 @@ import { invariant } from '@quorate/base';
 import type { Replica } from '@quorate/fleet';
 import { cloneableOptions, type OpenOptions } from '../options.ts';
 import type { Platform, ReplicaContext } from './platform.ts';
+import { planWithRememberedTuning, type ReplicaPlan } from './remembered-tuning.ts';
 import { settingsOf, startOwner } from './shared.ts';
 import type { Settings } from './shared-protocol.ts';
 import { startReplica } from './start-replica.ts';
@@ -40,5 +41,9 @@ export function startInThisThread(
   settings: Settings | undefined,
   context: ReplicaContext,
 ): Promise<Replica> {
-  return settings === undefined ? startReplica(options, context) : startOwner(options, settings, context);
+  const run = (plan: ReplicaPlan): Promise<Replica> =>
+    settings === undefined ? plan.start(context) : startOwner(plan, settings, context);
+  const { disk } = context.storage;
+  if (disk === undefined) return run({ options, start: (own) => startReplica(options, own) });
+  return planWithRememberedTuning(options, disk, context).then(run);
 }

@@ -1,12 +1,13 @@
 /** Implements `shared: true`: compares the processes' options and starts the owner's replica. */
 import nodeProcess from 'node:process';
 import type { Replica } from '@quorate/fleet';
-import { type DurableOptions, memberConfigOf, type OpenOptions } from '../options.ts';
+import { rememberedNames } from '@quorate/formation';
+import { type DurableOptions, memberConfigOf } from '../options.ts';
 import { DirectoryOwner } from './directory-owner.ts';
 import type { ReplicaContext } from './platform.ts';
+import { type ReplicaPlan, rememberedPartOf } from './remembered-tuning.ts';
 import type { Settings } from './shared-protocol.ts';
 import { SharedReplica } from './shared-replica.ts';
-import { startReplica } from './start-replica.ts';
 
 /** A process that differs in these could not run the member, or would lock the others out. */
 const requiredSettings = ['name', 'cluster', 'the user id'];
@@ -32,29 +33,36 @@ export async function startShared(
 }
 
 /** Starts the replica of a directory that this process has locked, and serves it to the others. */
-export function startOwner(options: OpenOptions, settings: Settings, context: ReplicaContext): Promise<Replica> {
+export function startOwner(
+  { options, start }: ReplicaPlan,
+  settings: Settings,
+  context: ReplicaContext,
+): Promise<Replica> {
   const { platform, storage, logs, broken, isLeaving = false } = context;
   return DirectoryOwner.start({
     clock: platform.clock,
-    settings,
+    settings: { ...settings, ...settingsIn('tuning.', rememberedPartOf(options.tuning ?? {})) },
+    rememberedSettings: rememberedNames.map((name) => `tuning.${name}`),
     broken,
     isLeaving,
     watchLoop: () => (options.thread === true ? undefined : platform.watchOwnerLoop?.(logs.notices)),
     listen: (methods) => storage.listen!(methods, logs),
-    startReplica: (isLeavingNow) => startReplica(options, { ...context, isLeaving: isLeavingNow }),
+    startReplica: (isLeavingNow) => start({ ...context, isLeaving: isLeavingNow }),
   });
 }
 
 /** Lists the options that configure the member rather than one handle. */
 export function settingsOf(options: DurableOptions): Settings {
   const { dataDir, shared, inMemory, signal, timeoutMs, logger, meter, onFatal, cluster, tuning, ...member } = options;
-  const nested = (prefix: string, values: object = {}): [string, unknown][] =>
-    Object.entries(values).map(([name, value]) => [`${prefix}.${name}`, value]);
-  const entries = [
-    ...Object.entries({ ...member, name: memberConfigOf(options).name, 'the user id': nodeProcess.geteuid?.() }),
-    ...nested('cluster', cluster),
-    ...nested('tuning', tuning),
-  ].filter(([, value]) => value !== undefined);
-  const settings = Object.fromEntries(entries.map(([name, value]) => [name, JSON.stringify(value)]));
+  const settings = {
+    ...settingsIn('', { ...member, name: memberConfigOf(options).name, 'the user id': nodeProcess.geteuid?.() }),
+    ...settingsIn('cluster.', cluster),
+    ...settingsIn('tuning.', tuning),
+  };
   return cluster === undefined ? settings : { ...settings, cluster: 'set' };
+}
+
+function settingsIn(prefix: string, values: object = {}): Settings {
+  const entries = Object.entries(values).filter(([, value]) => value !== undefined);
+  return Object.fromEntries(entries.map(([name, value]) => [prefix + name, JSON.stringify(value)]));
 }
