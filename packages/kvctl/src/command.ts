@@ -1,5 +1,6 @@
 /** Types and constructors for kvctl commands, each of which has a name, flags and a handler. */
 import type { FlagValues } from '@quorate/base';
+import { Exit, ExitError } from './exit.ts';
 import type { Flag, FlagTable } from './flags.ts';
 import type { Terminal } from './io.ts';
 import type { ByteString } from './text/bytes.ts';
@@ -49,8 +50,10 @@ export interface Invocation<Flags> {
 
 interface Declaration<Flags extends FlagTable> {
   readonly name: string;
-  /** Argument synopsis, such as `<key> [range_end]`. */
+  /** Argument synopsis, such as `<key> [range_end]`. A command without one rejects all arguments. */
   readonly usage?: string;
+  /** The error for an argument to a command without `usage`, if etcdctl words it differently. */
+  readonly argsError?: string;
   readonly summary: string;
   readonly more?: string;
   readonly flags?: Flags;
@@ -59,7 +62,7 @@ interface Declaration<Flags extends FlagTable> {
    */
   readonly isLong?: boolean;
   readonly isOwn?: boolean;
-  /** Command handler. It validates its own arguments, so that the errors match etcdctl's. */
+  /** Command handler. With `usage`, it validates its own arguments, so that the errors match etcdctl's. */
   readonly run: (invocation: Invocation<FlagValues<Flags>>) => Promise<void> | void;
 }
 
@@ -76,6 +79,10 @@ export function command<Flags extends FlagTable>(declaration: Declaration<Flags>
     sections: {},
     isOwn,
     run: async (line, terminal) => {
+      if (usage === '' && line.args.length > 0) {
+        const words = line.path.slice(1).map((one) => one.name);
+        throw new ExitError(Exit.badArgs, declaration.argsError ?? `${words.join(' ')} command accepts no arguments`);
+      }
       const start = () => run({ args: line.args, flags: valuesOf(flags, line.given), line, terminal });
       const progress = isLong ? terminal.progress : undefined;
       await (progress === undefined ? start() : progress.during(name, start));

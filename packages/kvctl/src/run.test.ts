@@ -142,10 +142,47 @@ describe('the command line', () => {
     expect(await cluster().run('--version')).toEqual(await cluster().run('version'));
   });
 
-  test('warns about the extra arguments of put, which etcdctl ignores', async () => {
-    const { code, stdout, stderr, requests } = await cluster().run('put k hello world');
-    expect([code, stdout, String(PutRequest.decode(requests[0]!.request).value)]).toEqual([0, 'OK\n', 'hello']);
-    expect(stderr).toMatch(/^Warning: ignoring the arguments after the value/);
+  test.each([
+    'put k hello world',
+    'get a b c',
+    'watch a b c',
+    'watch -i a',
+    'role grant-permission r read a b c',
+    'role revoke-permission r a b c',
+    'endpoint health 127.0.0.1:2379',
+    'defrag data',
+    'member list a',
+    'downgrade cancel 3.5',
+  ])('rejects the extra argument in %s, which etcdctl ignores', async (line) => {
+    expect(await cluster().run(line)).toMatchObject({ code: 128, stdout: '', requests: [] });
+  });
+
+  test('put stops reading at the request limit, which a flag raises', async () => {
+    const stdin = 'x'.repeat(2 * 1024 * 1024 + 1);
+    const { code, stderr, requests } = await cluster().run('put k', { stdin, endless: true });
+    expect([code, requests]).toEqual([1, []]);
+    expect(stderr).toMatch(/^Error: the input is larger than the request limit of 2097152 bytes\n/);
+    const raised = await cluster().run('put k --max-request-bytes 3000000', { stdin });
+    expect(PutRequest.decode(raised.requests[0]!.request).value).toHaveLength(stdin.length);
+  });
+
+  test.each([
+    ['value("a") = "1" && value("b") = "9"\n\nput k v\n\n\n', 'unexpected text after the value'],
+    ['\nput k {"host": "db1"}\n\n\n', 'Put JSON in single quotes'],
+    ['\nput title Issue #12\n\n\n', 'quote a value that contains spaces'],
+    ['\nput k "{"host":"db1"}"\n\n\n', 'misplaced quote'],
+    ['\nget a b c\n\n\n', 'get command needs'],
+    ['value("a") = "0"\n\n\nput k v\n\nget a\n\n', 'the input continues'],
+    ['\nput k v\n\n\n\nput j v', 'the input continues'],
+  ])('txn rejects %j, of which etcdctl drops a part', async (stdin, message) => {
+    const { code, stderr, requests } = await cluster().run('txn', { stdin });
+    expect([code === 0, requests]).toEqual([false, []]);
+    expect(stderr).toContain(message);
+  });
+
+  test.each([false, true])('txn accepts trailing comments; the input stays open: %s', async (endless) => {
+    const { requests } = await cluster().run('txn', { stdin: '\nput k v # why\n\n\n \r\n# done\n', endless });
+    expect(String(TxnRequest.decode(requests[0]!.request).success[0]!.requestPut!.value)).toBe('v');
   });
 
   test('explains how to recover from a full store, and ends with the error of etcdctl', async () => {

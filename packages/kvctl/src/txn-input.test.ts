@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { ExitError } from './exit.ts';
 import { fromText } from './text/bytes.ts';
 import { quote } from './text/quote.ts';
-import { parseCompare, splitWords } from './txn-input.ts';
+import { parseCompare, splitRequest, splitWords } from './txn-input.ts';
 
 describe('comparisons', () => {
   test.each([
@@ -15,7 +15,7 @@ describe('comparisons', () => {
     ['mod("k") = "3"', compare.modRevision('k', '=', 3)],
     ['m(`k`) = `3`', compare.modRevision('k', '=', 3)],
     ['value("k\\xff") = ""', compare.value(Buffer.from('k\xff', 'latin1'), '=', '')],
-    ['val( "k")   =\t"v" and more', compare.value('k', '=', 'v')],
+    ['val( "k")   =\t"v" # and more', compare.value('k', '=', 'v')],
     [fromText('mod("k")\u00a0=\u3000"3"\u2003'), compare.modRevision('k', '=', 3)],
     ['lease("k") = "ff"', compare.lease('k', '=', 255n)],
     ['lease("k") = "-1"', compare.lease('k', '=', 2n ** 64n - 1n)],
@@ -58,10 +58,23 @@ describe('request line tokenization', () => {
     ['put "tab\\t\\x41" x', ['put', 'tab\tA', 'x']],
     ['put --lease=1 k ""', ['put', '--lease=1', 'k', '']],
     [fromText('put à é'), ['put', fromText('à'), fromText('é')]],
-    ["put k 'open", ['put', 'k', 'open']],
+    ['put k {"a":"it\'s"}', ['put', 'k', '{"a":"it\'s"}']],
     ['', []],
   ])('%j', (line, words) => {
     expect(splitWords(line)).toEqual(words);
+  });
+
+  test.each(["put k 'open", 'put k "open', 'put k "{"a":1}"', "put 'it''s'", 'del "a"b'])('rejects %s', (line) => {
+    expect(() => splitWords(line)).toThrow(`misplaced quote: ${line}`);
+  });
+
+  test.each([
+    ['put k v # a "comment', ['put', 'k', 'v']],
+    ['put k #fff --prev-kv', ['put', 'k', '#fff', '--prev-kv']],
+    ['put "#" \'a # b\'', ['put', '#', 'a # b']],
+    ['put k #', ['put', 'k', '#']],
+  ])('finds the comment in %s', (line, words) => {
+    expect(splitRequest(line)).toEqual(words);
   });
 
   test('rejects an invalid escape sequence', () => {

@@ -60,16 +60,14 @@ export function watchWords(
   return { range: variables.rangeEnd === '' ? [variables.key] : [variables.key, variables.rangeEnd], command };
 }
 
-/**
- * Returns the range to watch. Like etcdctl, it uses only the first argument if there are more than
- * two. Throws ExitError.
- */
+/** Returns the range to watch. Throws ExitError. */
 export function watchTarget(words: readonly ByteString[], { prefix }: { readonly prefix: boolean }): WatchTarget {
   const [key, end] = words;
   if (key === undefined) throw badArgs('bad number of arguments');
-  if (words.length !== 2) return { key: toBytes(key), range: { prefix } };
+  if (words.length > 2) throw badArgs('bad number of arguments (put -- before a command to run)');
+  if (end === undefined) return { key: toBytes(key), range: { prefix } };
   if (prefix) throw badArgs('`range_end` and `--prefix` are mutually exclusive');
-  return { key: toBytes(key), range: { end: toBytes(end!) } };
+  return { key: toBytes(key), range: { end: toBytes(end) } };
 }
 
 function badArgs(message: ByteString): ExitError {

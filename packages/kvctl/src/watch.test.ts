@@ -166,7 +166,6 @@ describe('watch range', () => {
     ['watch a', { key: 'a', rangeEnd: '' }],
     ['watch a b', { key: 'a', rangeEnd: 'b' }],
     ['watch a --prefix', { key: 'a', rangeEnd: 'b' }],
-    ['watch a b c', { key: 'a', rangeEnd: '' }],
     ['watch a b -- sh c', { key: 'a', rangeEnd: 'b' }],
     ['watch --rev 7 a --prev-kv', { key: 'a', startRevision: 7, prevKv: true }],
     ['watch a --rev=-7', { key: 'a', startRevision: -7 }],

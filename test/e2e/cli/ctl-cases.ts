@@ -81,6 +81,9 @@ const streamed: Partial<CtlCase> = {
 };
 const always = ['3.4', '3.5', '3.6', '3.7'];
 const panics = (kvctl: Instead): Difference => ({ from: always, because: 'etcdctl panics', kvctl });
+const dropsInput = (code: number, stderr: RegExp): Partial<CtlCase> => ({
+  kvctlDiffers: { from: always, because: 'etcdctl ignores part of the input', kvctl: { code, stderr } },
+});
 const crash = (kvctl: Instead): Difference => ({ ...panics(kvctl), from: ['3.4', '3.5'] });
 const renamed: Difference = {
   from: ['3.4'],
@@ -118,13 +121,8 @@ const putCases: readonly CtlCase[] = [
   line('put --prev-kv=true a 4'),
   line('put --prev-kv=false a 5'),
   line('put --prev-kv=T --prev-kv=0 a 6'),
-  line('put ignored-words v w x', {
-    kvctlDiffers: {
-      from: always,
-      because: 'etcdctl ignores the extra arguments silently',
-      kvctl: { code: 0, stdout: /^OK\n$/, stderr: /^Warning: ignoring the arguments after the value.*\n$/ },
-    },
-  }),
+  // The missing lease makes etcdctl fail too, so that both stores stay identical.
+  line('put ignored-words v w x --lease 1234', dropsInput(128, /^Error: put command takes one key and one value/)),
   { args: ['put', 'empty', ''] },
   { args: ['put', '', 'v'] },
   { args: ['put', '--', '-dash', '--value'] },
@@ -189,7 +187,7 @@ const getCases: readonly CtlCase[] = [
   { args: ['get', 'a b'] },
   line('get p/1 p/3'),
   line('get p/3 p/1'),
-  line('get p/1 p/3 more words'),
+  line('get p/1 p/3 more words', dropsInput(128, /^Error: get command needs one argument/)),
   { args: ['get', 'p/2', '\x01'] },
   line('get p --prefix --limit 2'),
   line('get p --prefix --limit 2 -w fields'),
@@ -287,7 +285,8 @@ const txnCases: readonly CtlCase[] = [
   }),
   txn('value("missing") != "x"\n\n\nget a --keys-only\n\n'),
   txn('version("missing") = "0"\n\nput t/created yes\n\n\n'),
-  txn('mod("a") > "0" what follows is ignored\n\nget a\n\n\n'),
+  txn('mod("a") > "0" what follows is ignored\n\nget a\n\n\n', dropsInput(3, /^Error: malformed comparison/)),
+  txn('mod("a") > "0" # comment\n\nput t/json {"a":"b"} # comment\nget t/json\n\n\n\n# comment\n'),
   txn('  mod("a")   >   "0"  \n\n  get   a  \n\n\n'),
   txn('mod(`a`) > `0`\n\nget a\n\n\n'),
   txn(utf8('mod("a")\u00a0>\u2003"0"\u00a0\n\u00a0\nget a\u3000\n\u00a0\n\n')),
@@ -492,7 +491,7 @@ export const leaseCases: readonly CtlCase[] = [
   ...inFormats('lease list'),
   line('lease list -w protobuf'),
   line('lease list -w table'),
-  line('lease list words that are ignored'),
+  line('lease list words that are ignored', dropsInput(128, /^Error: lease list command accepts no arguments/)),
   line('lease grant 600'),
   line('lease grant 600 -w json'),
   line('lease grant 600 -w fields'),

@@ -1,7 +1,6 @@
 /** The `alarm list` and `alarm disarm` commands. */
 import { type AlarmMember, AlarmResponse, AlarmType } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';
-import { Exit, ExitError } from '../exit.ts';
 import { enumName } from '../print/enum-name.ts';
 import { type Session, withSession } from '../session.ts';
 
@@ -21,8 +20,7 @@ function subcommand(name: string, summary: string, send: (session: Session) => P
   return command({
     name,
     summary,
-    run: async ({ args, line, terminal }) => {
-      if (args.length > 0) throw new ExitError(Exit.badArgs, `alarm ${name} command accepts no arguments`);
+    run: async ({ line, terminal }) => {
       await withSession({ terminal, line }, async (session) => {
         const show = session.format.response(AlarmResponse, ({ alarms }) => alarms.map(alarmLine).join(''));
         show(await send(session));

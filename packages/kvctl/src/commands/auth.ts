@@ -2,7 +2,6 @@
 import type { CallOptions, Client } from '@quorate/client';
 import { AuthStatusResponse, KvError, type KvErrorCode } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';
-import { Exit, ExitError } from '../exit.ts';
 import { type Session, withSession } from '../session.ts';
 
 export const authCommand: Command = group({
@@ -31,8 +30,8 @@ function subcommand(name: string, summary: string, run: (session: Session) => Pr
   return command({
     name,
     summary,
-    run: async ({ args, line, terminal }) => {
-      if (args.length > 0) throw new ExitError(Exit.badArgs, `auth ${name} command does not accept any arguments`);
+    argsError: `auth ${name} command does not accept any arguments`,
+    run: async ({ line, terminal }) => {
       await withSession({ terminal, line }, run);
     },
   });

@@ -75,7 +75,7 @@ export function getRequest(
   args: readonly ByteString[],
   flags: FlagValues<typeof getFlags>,
 ): { key: Buffer; options: GetOptions } {
-  if (args.length === 0) {
+  if (args.length === 0 || args.length > 2) {
     throw new ExitError(Exit.badArgs, 'get command needs one argument as key and an optional argument as range_end');
   }
   const range = rangeOptions(args, flags);

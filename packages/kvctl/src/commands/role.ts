@@ -46,8 +46,8 @@ const getCommand: Command = command({
 const listCommand: Command = command({
   name: 'list',
   summary: 'Prints the names of all roles',
-  run: async ({ args, line, terminal }) => {
-    if (args.length > 0) throw new ExitError(Exit.badArgs, 'role list command requires no arguments');
+  argsError: 'role list command requires no arguments',
+  run: async ({ line, terminal }) => {
     await withSession({ terminal, line }, async ({ client, format, call }) => {
       const show = format.response(AuthRoleListResponse, ({ roles }) => nameLines(roles));
       show(await client.auth.roleList(call));
@@ -72,7 +72,7 @@ Example:
   flags: rangeFlags,
   run: async ({ args, flags, ...run }) => {
     const [name, type, key, end] = args;
-    if (name === undefined || type === undefined || key === undefined) {
+    if (name === undefined || type === undefined || key === undefined || args.length > 4) {
       const problem = 'role grant command requires role name, permission type, and key [endkey] as its argument';
       throw new ExitError(Exit.badArgs, problem);
     }
@@ -92,7 +92,7 @@ const revokePermissionCommand: Command = command({
   flags: rangeFlags,
   run: async ({ args, flags, ...run }) => {
     const [name, key, end] = args;
-    if (name === undefined || key === undefined) {
+    if (name === undefined || key === undefined || args.length > 3) {
       const problem = 'role revoke-permission command requires role name and key [endkey] as its argument';
       throw new ExitError(Exit.badArgs, problem);
     }

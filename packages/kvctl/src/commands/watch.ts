@@ -52,6 +52,7 @@ Examples:
   run: async ({ flags, line, terminal }) => {
     const variables = watchVariables(terminal.io.env);
     if (flags.interactive) {
+      if (line.args.length > 0) throw new ExitError(Exit.badArgs, 'watch --interactive accepts no arguments');
       await withSession({ terminal, line, waits: true }, (session) => new Interactive(session, variables).run());
       return;
     }
