@@ -20,6 +20,16 @@ export class Heap<Item> {
     return this.#items[0];
   }
 
+  /** Visits the items that pass `test`, in no order. It must hold for every item that is before one that passes. */
+  *leading(test: (item: Item) => boolean): Generator<Item, void, undefined> {
+    const pending = [0];
+    for (let index = pending.pop(); index !== undefined; index = pending.pop()) {
+      if (index >= this.#items.length || !test(this.#items[index]!)) continue;
+      yield this.#items[index]!;
+      pending.push(2 * index + 1, 2 * index + 2);
+    }
+  }
+
   push(item: Item): void {
     this.#items.push(item);
     this.fix(this.#items.length - 1);

@@ -23,6 +23,15 @@ export class DeadlineHeap<Item extends Queued> {
     return this.#heap.first;
   }
 
+  get size(): number {
+    return this.#heap.size;
+  }
+
+  /** Visits the items that are due at `atMs`, in no order. The queue must not change meanwhile. */
+  dueAt(atMs: number): Iterable<Item> {
+    return this.#heap.leading(({ dueMs }) => dueMs <= atMs);
+  }
+
   /** Inserts an item or updates its deadline, removing it from any other queue. */
   set(item: Item, dueMs: number): void {
     item.dueMs = dueMs;

@@ -3,6 +3,7 @@ import { CorruptionError, FatalError, type LeaseId, type Meter, silentMeter } fr
 import { KvError } from '@quorate/proto';
 import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
+import { idWithDeadline } from './deadline-ids.ts';
 import { Lessor } from './lessor.ts';
 import { checkpointAfterMs, checkpointAgainMs, leaseTtlMax, minimumTtl } from './rules.ts';
 
@@ -560,5 +561,67 @@ test('metrics count grants, revocations, successful renewals and granted TTLs', 
     ttl_total: [60, 5],
     renewed_total: [1],
     revoked_total: [1],
+  });
+});
+
+describe('a lease with a deadline', () => {
+  const grantedMs = 1_700_000_000_000;
+  const yearMs = 365 * 86_400_000;
+
+  function granted(ttl: number, serial = 0): LeaseId {
+    const id = idWithDeadline(grantedMs, ttl, serial)!;
+    lessor.grant(id, ttl);
+    return id;
+  }
+
+  test('expires at its deadline after a restart, unlike longer and ordinary leases', () => {
+    const [short, long] = [granted(900), granted(901)];
+    lessor.grant(1n, 900);
+    const other = reopened([]);
+    promote(other, 1_000);
+    expect(other.expireOverdue(grantedMs + 899_999)).toEqual({ overdueCount: 0, hasDistrusted: false });
+    expect(other.expireOverdue(grantedMs + 900_000)).toEqual({ overdueCount: 1, hasDistrusted: false });
+    expect(other.takeDue(10, 1_000)).toEqual([short]);
+    expect([long, 1n].map((id) => other.remainingOf(id, grantedMs + 900_000))).toEqual([1, 900]);
+    other.revoke(short);
+    expect([other.deadlineCount, other.expireOverdue(grantedMs + 900_000).overdueCount]).toEqual([1, 0]);
+  });
+
+  test('keeps its time if a clock that was ahead is corrected before the deadline', () => {
+    const id = granted(900);
+    promote(lessor, 0);
+    lessor.expireOverdue(grantedMs + 800_000);
+    clock.ms += 200_000;
+    expect([lessor.hasDue, lessor.remainingOf(id, grantedMs + 200_000)]).toEqual([false, 700]);
+  });
+
+  test.for([
+    { wallMs: 5_000, ttl: 900 },
+    { wallMs: grantedMs + 10 * yearMs, ttl: 900 },
+    { wallMs: grantedMs + 2 * yearMs, ttl: 1.5 * 365 * 86_400 },
+  ])('only counts down from $ttl s, and can be renewed, if the clock shows $wallMs', ({ wallMs, ttl }) => {
+    const id = granted(ttl);
+    promote(lessor, 0);
+    expect(lessor.expireOverdue(wallMs)).toEqual({ overdueCount: 0, hasDistrusted: true });
+    expect([lessor.remainingOf(id, wallMs), lessor.renew(id, wallMs).is]).toEqual([ttl, 'renewed']);
+    clock.ms += ttl * 1_000;
+    expect(lessor.takeDue(10, 1_000)).toEqual([id]);
+  });
+
+  test('is not renewed', () => {
+    const id = granted(900);
+    promote(lessor, 0);
+    clock.ms += 100_000;
+    expect([lessor.renew(id).is, lessor.renew(id, grantedMs + 100_000).is]).toEqual(['fixed', 'fixed']);
+    expect(lessor.remainingOf(id)).toBe(800);
+  });
+
+  test('is counted among any number of others exactly if it is overdue', () => {
+    for (let i = 0; i < 200; i++) granted(10 + ((i * 37) % 200), i);
+    promote(lessor, 0);
+    expect(lessor.expireOverdue(grantedMs + 59_000).overdueCount).toBe(50);
+    expect(lessor.takeDue(200, 1_000).map((id) => lessor.ttlOf(id))).toEqual(
+      Array.from({ length: 50 }, (_, i) => 10 + i),
+    );
   });
 });

@@ -49,5 +49,7 @@ export type Renewal =
    * shorter TTL.
    */
   | { readonly is: 'checkpointed' }
+  /** The lease has a deadline, which the next leader would enforce despite a renewal. */
+  | { readonly is: 'fixed' }
   /** This member is not the primary. */
   | { readonly is: 'notPrimary' };

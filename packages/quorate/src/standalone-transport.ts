@@ -14,6 +14,7 @@ export function standaloneTransport(): PeerTransport {
     sendSnapshot: unavailable,
     forwardLease: unavailable,
     forwardPromote: unavailable,
+    fetchWallMs: unavailable,
     fetchHash: unavailable,
     connectedSinceMs: () => undefined,
     versionOf: () => undefined,

@@ -31,7 +31,7 @@ function setUp() {
     live,
     electionMs: 1_000,
     timeout: new RequestTimeout(clock, 7_000, Number.POSITIVE_INFINITY),
-    ...({} as { keeper: never; writes: never }),
+    ...({} as { keeper: never; writes: never; time: never; deadlineNotices: never }),
   });
   return { clock, leadership, leases, live, asked };
 }

@@ -60,6 +60,8 @@ export class SimCluster implements MemberCluster {
   onCrashPoint: MemberCluster['onCrashPoint'];
   /** The largest deviation of any member's clock rate so far, as a fraction. */
   clockDrift = 0;
+  /** Whether the wall clock of any member has jumped. */
+  hasClockJumped = false;
   /** Time limit for each step of a recovery. It covers the longest backoffs and timeouts. */
   recoveryLimitMs = 60_000;
   /** The current members, from which clients and faults choose. */

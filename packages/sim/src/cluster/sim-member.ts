@@ -454,7 +454,7 @@ export class SimMember {
         }),
         (isFatal) => this.#runsOutOfSpace(simProcess, isFatal),
       ),
-      peers: new SimPeers(network, simProcess, this.url),
+      peers: new SimPeers(network, simProcess, this.url, clock.wallMs),
       findPeers: this.#options.findPeers,
       logger: cluster?.output.logger ?? silentLogger,
       meter: cluster?.output.meterOf(simProcess) ?? silentMeter,

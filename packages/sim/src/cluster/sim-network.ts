@@ -60,6 +60,8 @@ export interface Endpoint {
   readonly identity: PeerIdentity;
   /** URL of the host that the member runs on. */
   readonly home: string;
+  /** Reads the wall clock of its host. */
+  wallMs(): number;
   /** Whether it has `url` among the addresses of member `id`. */
   knows(id: MemberId, url: string): boolean;
 }

@@ -48,6 +48,7 @@ export class SimPeers implements PeerTransport {
   readonly #network: SimNetwork;
   readonly #process: SimProcess;
   readonly #home: string;
+  readonly #wallMs: () => number;
   readonly discovery: DiscoveryPeers;
   #identity: PeerIdentity | undefined;
   #handler: PeerHandler | undefined;
@@ -57,7 +58,8 @@ export class SimPeers implements PeerTransport {
   #isStopped = false;
 
   /** `home` is the URL of the host. */
-  constructor(network: SimNetwork, process: SimProcess, home: string) {
+  constructor(network: SimNetwork, process: SimProcess, home: string, wallMs: () => number) {
+    this.#wallMs = wallMs;
     this.#network = network;
     this.#process = process;
     this.#home = home;
@@ -73,7 +75,14 @@ export class SimPeers implements PeerTransport {
     this.#identity = identity;
     this.#handler = handler;
     const knows = (id: MemberId, url: string): boolean => this.#addresses.get(id)?.has(url) === true;
-    this.#network.connect(identity.memberId, { process: this.#process, handler, identity, home: this.#home, knows });
+    this.#network.connect(identity.memberId, {
+      process: this.#process,
+      handler,
+      identity,
+      home: this.#home,
+      wallMs: this.#wallMs,
+      knows,
+    });
     this.#reconnectAll();
     return Promise.resolve();
   }
@@ -137,6 +146,10 @@ export class SimPeers implements PeerTransport {
 
   forwardPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PeerPromoteResponse> {
     return this.#forward(to, timeoutMs, PeerPromoteResponse, (handler) => handler.promote(id));
+  }
+
+  fetchWallMs(to: MemberId, timeoutMs: number): Promise<number> {
+    return this.#request(this.#pathTo(to), timeoutMs, async ({ wallMs }) => wallMs());
   }
 
   fetchHash(to: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
@@ -227,9 +240,12 @@ export class SimPeers implements PeerTransport {
 
   /** Runs `handle` on the member `to`, and resolves with a copy of its response. */
   #forward<T>(to: MemberId, timeoutMs: number, codec: Codec<T>, handle: (peer: PeerHandler) => Promise<T>): Promise<T> {
+    return this.#request(this.#pathTo(to), timeoutMs, async ({ handler }) => copyOf(codec, await handle(handler)));
+  }
+
+  #pathTo(to: MemberId): RequestPath<Endpoint> {
     const [network, from] = [this.#network, this.#id];
-    const path = { there: () => network.reached(from, to), back: () => network.reaches(to, from) };
-    return this.#request(path, timeoutMs, async ({ handler }) => copyOf(codec, await handle(handler)));
+    return { there: () => network.reached(from, to), back: () => network.reaches(to, from) };
   }
 
   /** Runs a request and response exchange. Rejects if the link fails or the request times out. */

@@ -80,8 +80,9 @@ function drift({ victim, random, cluster }: FaultContext): string {
   return `the clock of ${victim.name} runs at ${rate.toFixed(3)} times the true rate`;
 }
 
-function jump({ victim, random }: FaultContext): string {
+function jump({ victim, random, cluster }: FaultContext): string {
   const byMs = pick(random, [-1, 1]) * logUniform(random, 100, 86_400_000);
   victim.clock.wallOffsetMs += byMs;
+  cluster.hasClockJumped = true;
   return `the wall clock of ${victim.name} jumps by ${byMs} ms`;
 }

@@ -155,7 +155,7 @@ export class Calls extends ClientWorkload {
     const write = this.#writes.get(value ?? previous!.value!)!;
     if (value === undefined) {
       const livedMs = this.nowMs - write.startedMs;
-      const isEarly = this.hasAccurateClocks && livedMs < write.ttl! * 1_000;
+      const isEarly = this.keepsTtls && livedMs < write.ttl! * 1_000;
       this.expect(!isEarly, () => `${key} expired after ${Math.round(livedMs)} ms, with a TTL of ${write.ttl} s`);
       return;
     }

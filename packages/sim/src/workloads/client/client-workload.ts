@@ -190,6 +190,11 @@ export abstract class ClientWorkload implements Workload {
     return this.context.cluster.clockDrift === 0;
   }
 
+  /** Whether no `ttl` may expire early. A sole voter takes a jump of its wall clock for downtime. */
+  protected get keepsTtls(): boolean {
+    return this.hasAccurateClocks && !this.context.cluster.hasClockJumped;
+  }
+
   /**
    * Starts `count` applications. `main` runs in each of their processes. All but one may leave for
    * good when their process exits, so that no fresh process repairs what they left behind.

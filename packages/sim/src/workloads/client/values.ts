@@ -152,7 +152,7 @@ export class Values extends ClientWorkload {
       if (this.#deleted.has(previous!.revision)) return;
       this.#expired();
       const expiry = this.#expiries.get(key);
-      const isEarly = this.hasAccurateClocks && expiry?.revision === previous!.revision && this.nowMs < expiry.atMs;
+      const isEarly = this.keepsTtls && expiry?.revision === previous!.revision && this.nowMs < expiry.atMs;
       this.expect(previous!.lease !== 0n && !isEarly, () => `${key} was deleted before its TTL had passed`);
     } else if (value !== previous?.value) {
       const required = this.#conditions.get(value) ?? previous?.revision ?? 0;

@@ -1,0 +1,39 @@
+/** A restore does not bring back a key whose `ttl` has passed since the backup. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { open } from '@quorate/quorate';
+import { nodeClock } from '@quorate/runtime';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { kvctl } from '../../support/backup/backup-scenario.ts';
+
+test('an overdue key is gone at the first read after a snapshot restore and a point-in-time restore', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'overdue-'));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  const [snapshot, continuous] = [join(directory, 'snapshot.db'), join(directory, 'continuous')];
+  const yesterday = vi.spyOn(nodeClock, 'wallMs').mockImplementation(() => Date.now() - 86_400_000);
+  onTestFinished(() => yesterday.mockRestore());
+  const source = await open({ dataDir: join(directory, 'source'), listenClientUrls: ['http://127.0.0.1:0'] });
+  onTestFinished(() => source.close());
+  const record = () => kvctl(['backup', 'run', continuous, '--once'], `127.0.0.1:${source.clientPorts[0]}`);
+  // The keys are only in the recorded changes, and not in the full backup.
+  await record();
+  await source.text.put('token', 'x', { ttl: 900 });
+  await source.text.put('week', 'x', { ttl: 7 * 86_400 });
+  const { header } = await source.kv.get('week');
+  await record();
+  await source.backup(snapshot);
+  await source.close();
+  yesterday.mockRestore();
+
+  for (const command of [
+    ['snapshot', 'restore', snapshot],
+    ['backup', 'restore', continuous, '--rev', String(header.revision)],
+  ]) {
+    const dataDir = join(directory, `${command[0]}-restored`);
+    await kvctl([...command, '--data-dir', dataDir]);
+    const db = await open({ dataDir });
+    onTestFinished(() => db.close());
+    expect([...(await db.text.map('')).keys()]).toEqual(['week']);
+  }
+});
