@@ -42,6 +42,7 @@ import { calmWorkload } from './topology/calm.ts';
 import { memberThreadWorkload } from './topology/member-threads.ts';
 import { embeddedTopology, sharedDirectoryTopology } from './topology/static-topologies.ts';
 import { transactionWorkload } from './transactions.ts';
+import { ttlKeyWorkload } from './ttl-keys.ts';
 import { watchWorkload } from './watches.ts';
 import type { WorkloadType } from './workload.ts';
 
@@ -59,6 +60,7 @@ export const workloadTypes: readonly WorkloadType[] = [
   discoveryWorkload,
   snapshotWorkload,
   duplicateWorkload,
+  ttlKeyWorkload,
   // These start before the client workloads, which depend on them.
   calmWorkload,
   embeddedTopology,
