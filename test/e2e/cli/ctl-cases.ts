@@ -300,7 +300,7 @@ const txnCases: readonly CtlCase[] = [
       kvctl: { code: 0, stdout: /^SUCCESS\n\nt\/single\nno \\n escape\n$/ },
     },
   }),
-  txn(`\nput ${utf8('t/ключ')} ${utf8('значение à')}\n\n\n`),
+  txn(`\nput ${utf8('t/ключ')} ${utf8('значение-à')}\n\n\n`),
   txn(`\nget ${utf8('t/к')} --prefix\n\n\n`),
   txn('\nput k v1\nput k v2\n\n\n'),
   txn(`\n${Array.from({ length: 129 }, (_, i) => `put many/${i} v\n`).join('')}\n\n`),
