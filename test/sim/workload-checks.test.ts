@@ -69,6 +69,17 @@ const cases: Record<string, Case[]> = {
     ],
     [/waiting for the TTL of long leases/, errors(leaseGrant, 'timeout')],
   ],
+  'ttl-keys': [
+    [
+      /ms before its TTL had passed/,
+      responses(
+        put,
+        (_, { key }, cluster) => void cluster.requests.send(cluster.members[0]!, deleteRange, { key: key! }),
+      ),
+    ],
+    [/a leader change extended the TTL/, ({ truth }) => override(truth, 'deletedAt', () => undefined), 2],
+    [/serves ttl\/\d+ after its TTL/, at(/is overdue$/, skipOverdueWait)],
+  ],
   transactions: [
     [/rejected for duplicate keys/, errors(txn, 'duplicateKey')],
     [/returned txn.*; expected/, responses(txn, (response) => (response.succeeded = !response.succeeded))],
@@ -212,6 +223,10 @@ function asRoot(path: string): Tamper {
     requests.stream = (host, method, request, metadata, receive) =>
       stream(host, method, request, method.path === path ? new OwnMetadata() : metadata, receive);
   };
+}
+
+function skipOverdueWait(cluster: SimCluster): void {
+  vi.spyOn(Object.getPrototypeOf(cluster.members[0]!.running!.leases), 'overdueCount').mockResolvedValue(0);
 }
 
 /** Serves the reads with an invalid token whose values-only header is `valuesOnly`. */

@@ -1,6 +1,6 @@
 /**
- * Decides when an entry has expired. Its lease cannot, because a lease does not count downtime and
- * restarts after a restore. See docs/internals/expiry.md.
+ * Decides when an entry has expired. Its lease cannot, because a lease expires late, and does not
+ * count downtime on etcd. See docs/internals/expiry.md.
  */
 import type { Clock } from '@quorate/base';
 
