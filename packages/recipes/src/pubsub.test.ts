@@ -139,6 +139,7 @@ describe('publish', () => {
     for (const channel of ['', undefined, 7, '\ud800'])
       await expect(publish(db, channel as never, 1)).rejects.toThrow('a channel must be');
     await expect(publish(db, 'a', undefined)).rejects.toThrow('cannot encode');
+    await expect(publish(db, 'a', { to: new Set() })).rejects.toThrow('cannot encode message.to as JSON');
     await expect(publish(db, 'a', 1, { timeout: 5 } as never)).rejects.toThrow('it is called timeoutMs');
     await expect(subscribe(db, 'a', {} as never)).rejects.toThrow('needs a handler function');
   });

@@ -4,7 +4,6 @@ import { expect, test, vi } from 'vitest';
 import { RpcError } from '../common/errors.ts';
 import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
-import { warningsOf } from '../testing/warnings.ts';
 import { boundedPageHeader } from '../transport/page-size.ts';
 import { atomically } from '../values/atomically.ts';
 import { Mirror } from './mirror.ts';
@@ -106,15 +105,18 @@ test('a compacted map names no key, because it has returned none', async () => {
   await expect(client.json.map('k/', { revision: 1 })).rejects.toMatchObject({ message: etcdText });
 });
 
-test.for([
-  [Buffer.from("k/'\n\x1b"), `"k/'\\n\\x1B"`],
-  [Buffer.from([0x6b, 0x2f, 0x80]), "Buffer.from('6b2f80', 'hex')"],
-] as const)('the key to continue after is a JavaScript expression: %#', async ([key, quoted]) => {
-  const { client, rewriteAndCompact } = setUp([key, 'k/é']);
+test('the key to continue after is a JavaScript expression', async () => {
+  const { client, rewriteAndCompact } = setUp(["k/'\n\x1b", 'k/é']);
   const scan = client.text.scan('k/', { pageKeys: 1 });
-  await warningsOf(() => scan.next());
+  await scan.next();
   rewriteAndCompact();
-  await expect(scan.next()).rejects.toThrow(`after: ${quoted}`);
+  await expect(scan.next()).rejects.toThrow(`after: "k/'\\n\\x1B"`);
+});
+
+test('the key to continue after can be a binary one that was skipped', async () => {
+  const { client, rewriteAndCompact } = setUp([Buffer.from([0x6b, 0x2f, 0x80]), 'k/é']);
+  const scan = client.text.scan('k/', { pageKeys: 1, onInvalid: rewriteAndCompact });
+  await expect(scan.next()).rejects.toThrow("after: Buffer.from('6b2f80', 'hex')");
 });
 
 test('a compacted scan continues exactly if its unread range is unchanged, and yields only its first revision', async () => {
