@@ -3,9 +3,10 @@ import type { Clock } from '@quorate/base';
 import { maintenanceService, type StatusResponse } from '@quorate/proto';
 import { Auth } from './admin/auth.ts';
 import { Cluster } from './admin/cluster.ts';
+import { type BackupOptions, currentSnapshot } from './admin/current-snapshot.ts';
 import { Maintenance } from './admin/maintenance.ts';
 import { saveSnapshot } from './admin/snapshot-file.ts';
-import { type CallOptions, parseCallOptions } from './calls/call-options.ts';
+import { parseOperation } from './calls/call-options.ts';
 import type { Caller } from './calls/caller.ts';
 import { callerAccess } from './calls/caller-access.ts';
 import { embeddedEndpoint } from './calls/embedded-pool.ts';
@@ -110,10 +111,14 @@ export class Services extends KeyServices {
   /**
    * Saves a snapshot of the whole store to a new file, which `kvctl snapshot restore` and etcd's
    * tools can restore. The file gets its final name only when it is complete and durable.
+   *
+   * It contains every write that was acknowledged before the call. If no member can confirm that, as
+   * without a quorum, the call rejects unless `allowStale` is set.
    */
-  async backup(file: string, call?: CallOptions): Promise<void> {
-    const parsed = parseCallOptions(call);
-    const { path } = await saveSnapshot(file, () => this.maintenance.snapshot(parsed));
+  async backup(file: string, options: BackupOptions = {}): Promise<void> {
+    const parsed = parseOperation<Pick<BackupOptions, 'allowStale'>>('backup', options, { allowStale: 'flag' });
+    const { endpoints } = callerAccess.callerOf(this);
+    const { path } = await saveSnapshot(file, () => currentSnapshot(this, { ...parsed, endpoints }));
     if (path !== file) throw new Error(`the backup was saved as ${path} because the file system could not rename it`);
   }
 }

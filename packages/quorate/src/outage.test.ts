@@ -1,5 +1,8 @@
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { freeUrl } from '@quorate/base/testing';
-import { afterEach, expect, test, vi } from 'vitest';
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { Election, KvError, open, type Quorate, RpcError, Session, TestClock } from './index.ts';
 
 const members: Quorate[] = [];
@@ -36,6 +39,20 @@ test('locks, elections and sessions wait for a quorum, while other writes are at
   members.push(await open({ name: 'b', inMemory: true, cluster: { members: { a, b }, state: 'existing' } }));
   await waiting;
   expect(outcomes.sort()).toEqual(['always', 'election', 'lock', 'session']);
+});
+
+test('a backup without a quorum needs allowStale, even if the member still believes that it leads', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-backup-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const [a, b] = [await freeUrl(), await freeUrl()];
+  const db = await open({ name: 'a', inMemory: true, cluster: { members: { a } } });
+  members.push(db);
+  await db.cluster.memberAdd([b]);
+  await expect(db.backup(join(directory, 'rejected.db'), { timeoutMs: 100 })).rejects.toThrow(
+    /may lack acknowledged writes.*allowStale/,
+  );
+  await db.backup(join(directory, 'stale.db'), { allowStale: true });
+  expect(readdirSync(directory)).toEqual(['stale.db']);
 });
 
 test('a standalone member warns when a second voter costs it the quorum', async () => {

@@ -88,18 +88,21 @@ export class Maintenance {
 
   /**
    * Streams a snapshot of the database in chunks. The last 32 bytes are the SHA-256 of the
-   * preceding data.
+   * preceding data. As in etcd, it has only what the member has applied, which may be stale.
+   * `backup` makes sure that it is current.
    */
   snapshot(call?: CallOptions): AsyncGenerator<SnapshotResponse, void, undefined> {
     return closeWhenDropped(this.#caller.serverStream(snapshot, {}, call));
   }
 
   /**
-   * Returns a snapshot of the database as a readable byte stream.
+   * Returns {@link snapshot} as a readable byte stream.
    *
    * @example
    * ```ts
-   * await pipeline(client.maintenance.snapshotStream(), createWriteStream('backup.db'));
+   * const endpoint = client.endpoints[0]!;
+   * await client.kv.get('any', {}, { endpoint }); // waits until that member is caught up
+   * await pipeline(client.maintenance.snapshotStream({ endpoint }), createWriteStream('backup.db'));
    * ```
    */
   snapshotStream(call?: CallOptions): Readable {
