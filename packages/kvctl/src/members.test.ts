@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import {
   clusterService,
   kvService,
@@ -81,6 +82,24 @@ test('snapshot save exits with 5 on any failure', async () => {
 });
 
 test.each([
+  [Status.UNAVAILABLE, 'etcdserver: request timed out', 'has no quorum or is lagging'],
+  [Status.FAILED_PRECONDITION, 'etcdserver: rpc not supported for learner', 'is a learner'],
+])('snapshot save needs --allow-stale if a read fails with %i %s', async (code, details, reason) => {
+  const blob = Buffer.alloc(512);
+  const cluster = new FakeCluster()
+    .respond(status, { header, leader: 7n })
+    .reject(kvService.methods.range, code, details)
+    .parts(maintenanceService.methods.snapshot, [{ blob }, { blob: createHash('sha256').update(blob).digest() }]);
+  expect(await cluster.run('snapshot save -')).toMatchObject({
+    code: 5,
+    stdout: '',
+    stderr: expect.stringMatching(`^Error: the member ${reason}, .* pass --allow-stale`),
+  });
+  const { code: exitCode, stdout } = await cluster.run('snapshot save - --allow-stale');
+  expect([exitCode, stdout.length]).toEqual([0, 544]);
+});
+
+test.each([
   [' a:1 , b:1', ['a:1', 'b:1']],
   ['a:1,', ['a:1']],
   [':2379', [':2379']],
@@ -111,6 +130,23 @@ test.each(['simple', 'table'])('fleet status escapes control characters in the %
     .respond(clusterService.methods.fleetStatus, { header, seats: 1, replicas })
     .run(`fleet status -w ${format}`);
   expect(stdout).toMatch(/a\\x0ab.* \\x1b\[2J/);
+});
+
+test.each([
+  [1, [{}], ''],
+  [3, [{}, {}, {}, { role: 'spare', isDown: true }], ''],
+  [5, [{}, {}, {}, {}, { isDown: true, absentMs: 4_000 }], 'voter r4 is down for 4s'],
+  [3, [{}, {}, { isLeaving: true }], 'voter r2 is leaving'],
+  [3, [{}, {}], '1 of 3 voters is missing'],
+  [3, [{}, {}, {}, { role: 'learner' }], 'a handover is in progress'],
+])('fleet status fails unless all %i voters are in place: %j', async (seats, states, problem) => {
+  const replicas = states.map((state, i) => ReplicaInfo.create({ name: `r${i}`, role: 'voter', ...state }));
+  const handover = replicas.some(({ role }) => role === 'learner');
+  const { code, stdout, stderr } = await new FakeCluster()
+    .respond(clusterService.methods.fleetStatus, { header, seats, replicas, handover })
+    .run('fleet status');
+  expect([code, stderr]).toEqual(problem === '' ? [0, ''] : [1, `Error: degraded fleet: ${problem}\n`]);
+  expect(stdout).toContain('\nr0, voter, running');
 });
 
 test('fleet status without a quorum fails, and lists the members that a voter knows', async () => {

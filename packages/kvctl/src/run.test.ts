@@ -565,11 +565,32 @@ describe('endpoints', () => {
     expect(stdout.match(/^http:\S+/gm)).toEqual(['http://a:1,', 'http://a:2,']);
   });
 
-  test.each(['endpoint health', 'endpoint status', 'defrag'])('%s --cluster warns of skipped members', async (line) => {
+  test.each(['endpoint status', 'defrag'])('%s --cluster warns of skipped members', async (line) => {
     const members = [Member.create({ id: 1n, name: 'embedded' })];
     const fleet = cluster().respond(clusterService.methods.memberList, { members });
     const { code, stderr } = await fleet.run(`${line} --cluster`);
     expect([code, stderr]).toEqual([0, expect.stringContaining('skips members without client URLs (1 of 1)')]);
+  });
+
+  test.each([
+    [{ name: 'b', clientURLs: ['http://b:1'] }, undefined],
+    [{ isLearner: true }, undefined],
+    [{}, '2 has not started'],
+    [{ name: 'b' }, 'b has no client URL'],
+    [{ name: 'b', clientURLs: ['http://a:1'] }, 'another member responded at the client URL of b'],
+  ])('health --cluster requires a response from every voter: %j', async (second, reason) => {
+    const members = [
+      { id: 1n, name: 'a', clientURLs: ['http://a:1'] },
+      { id: 2n, ...second },
+    ].map((one) => Member.create(one));
+    const { code, stderr } = await cluster()
+      .respond(clusterService.methods.memberList, { members })
+      .respond(kv.range, { header: { ...header, memberId: 1n } }, 'http://a:1')
+      .respond(alarm, {}, 'http://a:1')
+      .reject(kv.range, Status.PERMISSION_DENIED, 'etcdserver: permission denied', 'http://b:1')
+      .respond(alarm, { header: { ...header, memberId: 2n } }, 'http://b:1')
+      .run('endpoint health --cluster');
+    expect([code, /^Error: cannot check every voter: (.*)/m.exec(stderr)?.[1]]).toEqual([reason ? 1 : 0, reason]);
   });
 
   test('defrag warns that --cluster does not apply to a data directory', async () => {
