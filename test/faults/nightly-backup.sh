@@ -1,6 +1,6 @@
 #!/bin/bash
 # Kills deploy/backup.sh during its trial restore, and then fills its volume with snapshots that have not expired.
-# Expected: the next run succeeds, and keeps the last tested snapshot.
+# Expected: the next run fails and deletes none of them, and a run with a lower KEEP_DAYS succeeds.
 . "${0%/*}/lib.bash"
 needs setsid flock
 one
@@ -27,8 +27,11 @@ for days in $(seq 20); do
 	cp "$last" "$copy" || { rm "$copy"; break; }
 	touch -d "$days days ago" "$copy"
 done
-sh deploy/backup.sh "$dir/backups" >"$dir/out" 2>&1 || wrong "the backup fails: $(tail -n 1 "$dir/out")"
-grep -q 'the volume is full' "$dir/out" || wrong "it does not warn"
+before=$(ls "$dir"/backups/kvd-*.db)
+sh deploy/backup.sh "$dir/backups" >"$dir/out" 2>&1 && wrong "the backup succeeds on a full volume"
+grep -q 'does not fit' "$dir/out" || wrong "it does not say why: $(tail -n 1 "$dir/out")"
+[ "$(ls "$dir"/backups/kvd-*.db)" = "$before" ] || wrong "it deletes an unexpired snapshot"
+KEEP_DAYS=1 sh deploy/backup.sh "$dir/backups" >"$dir/out" 2>&1 || wrong "the backup fails: $(tail -n 1 "$dir/out")"
 [ -e "$last" ] && [ -e "$dir/backups/kvd-1.db" ] || wrong "it deletes too much"
 kvctl snapshot status "$dir"/backups/kvd-*-*.db >/dev/null || wrong "there is no new snapshot"
 leftovers=$(ls "$dir/backups" | grep -v '^kvd-.*\.db$')

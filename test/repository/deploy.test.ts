@@ -189,6 +189,11 @@ describe('pods', () => {
     });
   });
 
+  test('a backup job that hangs fails before the next one is due', () => {
+    const { spec } = parseAllDocuments(read('backup-cronjob.yaml'))[1]!.toJS();
+    expect(spec.jobTemplate.spec.activeDeadlineSeconds).toBeLessThan(86_400);
+  });
+
   test('the backup of a fleet is readable only by its owner', () => {
     expect(read('fleet.yaml')).toMatch(/^# +umask 077\n(#.+\n)*#.* snapshot save - >/m);
   });
