@@ -151,6 +151,8 @@ const administration: Functions = {
     alarmDisarmAll: (maintenance, o) => maintenance.alarmDisarmAll(o),
     snapshot: (maintenance, o) => maintenance.snapshot(o),
   }),
+  // The invalid path fails the call before any real I/O, which virtual time would not wait for.
+  'db.backup': call((db, o) => db.backup('\0', o)),
   ...methodsOf('auth', ({ db }) => db.auth, {
     userList: (auth, o) => auth.userList(o),
     roleGrantPermission: (auth, o) => auth.roleGrantPermission('role', 'READ', 'k', o),

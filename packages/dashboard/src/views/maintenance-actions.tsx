@@ -99,6 +99,8 @@ export const backup: Action = {
 };
 
 async function downloadSnapshot(progress: (text: string) => void): Promise<string> {
+  // A member without a quorum would send a stale snapshot, but serves no linearizable read.
+  await call('kv/range', { key: 'AA==', count_only: true });
   const pieces: Uint8Array<ArrayBuffer>[] = [];
   let bytes = 0;
   let left: string | undefined;

@@ -9,7 +9,7 @@ import { hasCode } from '../file-errors.ts';
 const pollIntervalMs = 1_000;
 const message = 'the data files of this member were deleted: it keeps serving, but will lose its data on exit';
 const advice =
-  'if the other members are healthy, replace this one; otherwise first back it up with kvctl snapshot save';
+  'if the other members are healthy, replace this one; otherwise first back it up with kvctl snapshot save --allow-stale';
 const metric = {
   name: 'quorate_files_deleted',
   help: 'Whether the data files of this member were deleted while it was running.',
