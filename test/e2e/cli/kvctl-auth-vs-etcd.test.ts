@@ -41,7 +41,7 @@ const walk: readonly string[] = [
   'role grant-permission r1 read bar foo',
   'role grant-permission r1 write dir/ --prefix',
   'role grant-permission r1 write zed --from-key',
-  'role grant-permission r1 write x z more',
+  'role grant-permission r1 write x z',
   "role grant-permission r2 READ '' --prefix",
   "role grant-permission r3 read '' --from-key",
   "role grant-permission r3 read ''",
