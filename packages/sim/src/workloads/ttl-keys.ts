@@ -81,12 +81,18 @@ class TtlKeys extends BaseWorkload {
 
   async drill(): Promise<void> {
     const { cluster, scheduler } = this.context;
+    if (this.#haveClocksDrifted) return;
     const { clock } = this.#skewed;
     // Three clocks outvote a wrong one. Two, as during a startup, follow the slower one.
     if (cluster.members.length < 3 || clock.wallOffsetMs < 0) this.#setOffset(0);
     await scheduler.sleep(latenessMs);
     if (cluster.members.length > 1) await this.#changeLeader();
     await this.#stayDown();
+  }
+
+  /** The probe of `local-reads` changes the rate of every clock. */
+  get #haveClocksDrifted(): boolean {
+    return this.context.cluster.clockDrift > 0;
   }
 
   async #skewClock(): Promise<void> {
@@ -167,7 +173,8 @@ class TtlKeys extends BaseWorkload {
       if (type !== 'delete' || !this.#dueMs.has(key)) continue;
       this.#expiredAmidFaults(this.#skewed.clock.wallOffsetMs !== 0);
       const earlyMs = Math.ceil(this.#dueMs.get(key)! - scheduler.nowMs);
-      if (earlyMs > 0) scheduler.report(`${key} was deleted ${earlyMs} ms before its TTL had passed`);
+      if (earlyMs > 0 && !this.#haveClocksDrifted)
+        scheduler.report(`${key} was deleted ${earlyMs} ms before its TTL had passed`);
     }
   }
 }

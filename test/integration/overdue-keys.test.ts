@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { open } from '@quorate/quorate';
 import { nodeClock } from '@quorate/runtime';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { kvctl } from '../../support/backup/backup-scenario.ts';
+import { runKvctlHere } from '../support/cli/kvctl.ts';
 
 test('an overdue key is gone at the first read after a snapshot restore and a point-in-time restore', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'overdue-'));
@@ -15,7 +15,10 @@ test('an overdue key is gone at the first read after a snapshot restore and a po
   onTestFinished(() => yesterday.mockRestore());
   const source = await open({ dataDir: join(directory, 'source'), listenClientUrls: ['http://127.0.0.1:0'] });
   onTestFinished(() => source.close());
-  const record = () => kvctl(['backup', 'run', continuous, '--once'], `127.0.0.1:${source.clientPorts[0]}`);
+  const endpoint = `127.0.0.1:${source.clientPorts[0]}`;
+  const kvctl = async (args: string[]): Promise<void> =>
+    expect(await runKvctlHere({ args }, endpoint)).toMatchObject({ code: 0 });
+  const record = () => kvctl(['backup', 'run', continuous, '--once']);
   // The keys are only in the recorded changes, and not in the full backup.
   await record();
   await source.text.put('token', 'x', { ttl: 900 });
