@@ -30,12 +30,21 @@ describe.for(releasesSince('0.1.0'))('%s', (version) => {
     expect(await contentsOf(await open(name))).toEqual(written);
   });
 
-  test('a snapshot is restored whole', async () => {
+  test('a snapshot is restored whole with --bump-revision 0', async () => {
     const { directory, manifest, open } = thaw(version);
-    await kvctl(['snapshot', 'restore', join(directory, 'snapshot.db'), '--data-dir', join(directory, 'restored')]);
+    await restore(directory, '--bump-revision', '0');
     const db = await open('restored');
     expect((await contentsOf(db)).data).toEqual(manifest.store.data);
     expect((await db.kv.put('new', 'v')).header.revision).toBe(manifest.store.data.revision + 1);
+  });
+
+  test('a snapshot is restored with all current keys by default', async () => {
+    const { directory, manifest, open } = thaw(version);
+    await restore(directory);
+    const db = await open('restored');
+    const { keys, revision } = (await contentsOf(db)).data;
+    expect(keys).toEqual(manifest.store.data.keys);
+    expect(revision).toBeGreaterThanOrEqual(manifest.store.data.revision + 1_000_000_000);
   });
 });
 
@@ -74,6 +83,17 @@ test.for(releasesSince('0.5.0'))(
     );
   },
 );
+
+function restore(directory: string, ...flags: string[]): Promise<string> {
+  return kvctl([
+    'snapshot',
+    'restore',
+    join(directory, 'snapshot.db'),
+    '--data-dir',
+    join(directory, 'restored'),
+    ...flags,
+  ]);
+}
 
 /** Returns the output of a command that must succeed. An offline command needs no port. */
 async function kvctl(args: readonly string[], port = 0): Promise<string> {

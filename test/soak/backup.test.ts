@@ -87,7 +87,7 @@ async function verify(file: string, size: number, state: Parameters<typeof expec
   const restored = await KvdCluster.create(size);
   const clients = restored.endpoints.map((endpoint) => new RawClient(endpoint));
   try {
-    await restoreCluster(file, restored);
+    await restoreCluster(file, restored, ['--bump-revision', '0']);
     await expectState(clients, state);
     const { header } = await clients[0]!.put('after', 'x', 60_000);
     expect(header!.revision).toBe(state.revision + 1);

@@ -145,7 +145,7 @@ test(`${totalMb} MB go from kvd to etcd and back`, needs('etcdutl', installation
   const { directory: to, name, initialCluster, peerPort } = second.members[0]!.options;
   const place = ['--name', name, '--initial-cluster', initialCluster];
   const flags = ['--data-dir', to, ...place, '--initial-advertise-peer-urls', `http://127.0.0.1:${peerPort}`];
-  await kvctl('snapshot restore', 'snapshot', 'restore', ofEtcd, ...flags);
+  await kvctl('snapshot restore', 'snapshot', 'restore', ofEtcd, ...flags, '--bump-revision', '0');
   second.members[0]!.start();
   await second.healthy(120_000);
   expect(await contentOf(second.endpoints[0]!)).toEqual(content);

@@ -395,7 +395,8 @@ function checkOtherClusters(
   return reject(
     `cluster ID mismatch: the data directory belongs to member ${formatId(own.memberId)} of cluster ${formatId(own.clusterId)}, ` +
       `but ${other.url} belongs to cluster ${formatId(other.clusterId)}; give this member its own ${names.dataDir}, or the ` +
-      `${names.initialCluster} of its cluster. If both were imported from etcd, their logs ended at different entries: import all members together`,
+      `${names.initialCluster} of its cluster. After a restore, stop all old members, and restore all new ones from the same ` +
+      'snapshot with the same bump. If both were imported from etcd, their logs ended at different entries: import all members together',
   );
 }
 

@@ -13,6 +13,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import {
   expectState,
   History,
+  keepHistory,
   kvctl,
   putLeased,
   restoreCluster,
@@ -96,7 +97,7 @@ async function restored(
 
 describe('a backup taken under load', () => {
   test('restores to one writable member with the keys and leases of its revision', async () => {
-    const { cluster, clients } = await restored(byKvctl.file, 1);
+    const { cluster, clients } = await restored(byKvctl.file, 1, keepHistory);
     await expectState(clients, { history, ...byKvctl });
     const { revision } = (await clients[0]!.range({ key: Buffer.from('leased') })).header!;
     expect(revision).toBe(byKvctl.revision);
@@ -108,7 +109,7 @@ describe('a backup taken under load', () => {
 
   test('restores to three identical members when saved by etcdctl', needsEtcd, async () => {
     const saved = byEtcdctl!;
-    const { cluster, clients } = await restored(saved.file, 3);
+    const { cluster, clients } = await restored(saved.file, 3, keepHistory);
     await expectState(clients, { history, ...saved });
     const list = await kvctl(['member', 'list'], cluster.endpoints[0]!);
     expect(list.match(/started, m\d/g)).toHaveLength(3);
@@ -125,12 +126,12 @@ describe('a backup taken under load', () => {
     expect(await clients[1]!.range({ key: Buffer.from('after') }, 60_000)).toMatchObject(expected);
   });
 
-  test('makes old watchers reload when restored with a bumped revision', async () => {
-    const { cluster, clients } = await restored(byKvctl.file, 1, ['--bump-revision', '1000000', '--mark-compacted']);
+  test('continues above the old revisions by default, and makes old watchers reload', async () => {
+    const { cluster, clients } = await restored(byKvctl.file, 1);
     const [client] = clients as [RawClient];
     const all = await client.everything();
     expect(all).toEqual(history.replay(byKvctl.revision));
-    expect((await client.put('after', 'x')).header!.revision).toBe(byKvctl.revision + 1_000_001);
+    expect((await client.put('after', 'x')).header!.revision).toBeGreaterThan(byKvctl.revision + 1_000_000_000);
     const watch = ['watch', 'leased', '--rev', String(byKvctl.revision + 1)];
     const { stdout, stderr } = await runKvctlHere({ args: watch }, cluster.endpoints[0]!);
     expect(stdout + stderr).toContain('required revision has been compacted');
@@ -198,6 +199,16 @@ describe('a restore', () => {
       code: 128,
       stderr: `Hint: --mark-compacted needs --bump-revision.\n${complaint.stderr}`,
     });
+    for (const [flags, reason] of [
+      ['--bump-time now', '--bump-time "now" is not a time'],
+      ['--bump-time 2999-01-01T00:00Z', 'must be the current time'],
+      ['--bump-time 2999-01-01T00:00Z --bump-revision 0', 'cannot be used together'],
+    ] as const) {
+      expect(await run(`restore x --data-dir y ${flags}`)).toMatchObject({
+        code: 128,
+        stderr: expect.stringContaining(reason),
+      });
+    }
     expect(await run('restore x')).toMatchObject({ code: 1, stderr: 'Error: required flag(s) "data-dir" not set\n' });
     expect(await run(`restore ${byKvctl.file} --data-dir ${directory}/y --name z`)).toMatchObject({
       code: 1,

@@ -88,7 +88,7 @@ test('restores a lost cluster with at most one second of writes missing', async 
   await restored.healthy();
   const expected = history.replay(lastRevision);
   for (const endpoint of restored.endpoints) {
-    expect(await clientOf(endpoint).everything(lastRevision)).toEqual(expected);
+    expect(await clientOf(endpoint).everything()).toEqual(expected);
     expect(await kvctl(['lease', 'timetolive', lease], endpoint)).toContain('granted with TTL(3600s)');
   }
 });
@@ -116,7 +116,7 @@ test('a paused recorder starts a new series if the cluster was restored and has 
   expect(await kvctl(['backup', 'export', backup, file, '--rev', '2'])).toMatch(
     /\nState: series 1, revision 2, as of \S+Z, 1 key\n$/,
   );
-  await restoreCluster(file, cluster);
+  await restoreCluster(file, cluster, ['--bump-revision', '0']);
   // Revision 4 is the same change in both histories.
   for (const key of ['a', 'other', 'b']) await kvctl(['put', key, '1'], endpoint);
   child.kill('SIGCONT');

@@ -115,7 +115,7 @@ describe('the data of a killed etcd', needsEtcd, () => {
       // Before 3.6, the rows of all buckets count as keys.
       expect(ours).toMatchObject({ ...theirs, totalKey: expect.any(Number) });
       const { revision } = theirs as { revision: number };
-      const said = await kvctl(['snapshot', 'restore', file, '--data-dir', `${file}.kvd`]);
+      const said = await kvctl(['snapshot', 'restore', file, '--data-dir', `${file}.kvd`, '--bump-revision', '0']);
       expect(said).toContain(`at revision ${revision}\n`);
     }
     const restored = await restoredEtcd(back, installation);

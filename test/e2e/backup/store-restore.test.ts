@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { open } from 'quorate';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { kvctl, restoreCluster } from '../../support/backup/backup-scenario.ts';
+import { keepHistory, kvctl, restoreCluster } from '../../support/backup/backup-scenario.ts';
 import { type CommandResult, runKvctlHere } from '../../support/cli/kvctl.ts';
 import { KvdCluster } from '../../support/servers/kvd-process.ts';
 
@@ -70,7 +70,7 @@ test('a read-only store becomes a cluster with the same keys, history, leases an
   const before = filesOf(source);
   const cluster = await KvdCluster.create(2);
   try {
-    await restoreCluster(store, cluster, ['--skip-hash-check']);
+    await restoreCluster(store, cluster, ['--skip-hash-check', ...keepHistory]);
     for (const endpoint of cluster.endpoints) expect(await stateOf(endpoint)).toEqual(expected);
     expect(await kvctl(['put', 'k4', 'e'], cluster.endpoints[0])).toBe('OK\n');
   } finally {
@@ -82,7 +82,7 @@ test('a read-only store becomes a cluster with the same keys, history, leases an
 test('prints the recovered revision, the size and a warning', async () => {
   expect(await restore(store, 'bumped', '--skip-hash-check', '--bump-revision', '100', '--mark-compacted')).toEqual({
     code: 0,
-    stdout: expect.stringMatching(/^Restored member .*, at revision 106\n$/),
+    stdout: expect.stringMatching(/^Restored member .*, at revision 106\nRaised the revision from 6 by 100, .*\n$/),
     stderr: expect.stringMatching(
       /^The new store uses \d+ kB \(\d+ bytes\)\nWarning: recovered revision 6 .* later writes are lost.*\n$/,
     ),
@@ -113,7 +113,7 @@ test('restores the store of 0.1.0 under another name', async () => {
   const { db: content } = JSON.parse(readFileSync(stored, 'utf8')) as { db: string };
   const copy = join(root, 'copy.bin');
   writeFileSync(copy, gunzipSync(Buffer.from(content, 'base64')));
-  expect(await restore(copy, 'old', '--skip-hash-check')).toMatchObject({ code: 0 });
+  expect(await restore(copy, 'old', '--skip-hash-check', ...keepHistory)).toMatchObject({ code: 0 });
   await using db = await open({ dataDir: join(root, 'old') });
   expect(await db.rpc.maintenance.hashKV({ revision: 8 })).toMatchObject({ hash: 2271151347, compactRevision: 3 });
 });

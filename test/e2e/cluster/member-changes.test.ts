@@ -237,7 +237,7 @@ describe('one member left of three', () => {
   test('continues alone with --force-new-cluster, keeps its data, and can grow again', async () => {
     const cluster = await started(3);
     const survivor = await cluster.follower();
-    await cluster.with(survivor, (client) => client.put('kept', 'yes'));
+    const { header } = await cluster.with(survivor, (client) => client.put('kept', 'yes'));
     const lost = [...cluster.members.values()].filter((member) => member !== survivor);
     for (const member of cluster.members.values()) await member.kill('SIGKILL');
     survivor.start({ flags: ['--force-new-cluster'] });
@@ -246,7 +246,7 @@ describe('one member left of three', () => {
     expect((await cluster.list()).map((member) => member.name)).toEqual([survivor.options.name]);
     await cluster.with(survivor, async (client) => {
       expect((await client.range({ key: Buffer.from('kept') })).kvs[0]?.value.toString()).toBe('yes');
-      await client.put('alone', 'yes');
+      expect((await client.put('alone', 'yes')).header!.revision).toBeGreaterThan(header!.revision + 1_000_000_000);
     });
     await survivor.kill('SIGKILL');
     survivor.start();

@@ -271,8 +271,16 @@ describe('a running kvd', () => {
     const walFiles = () => readdirSync(walDir).map((name) => readFileSync(join(walDir, name)));
     const before = Buffer.concat(walFiles());
     expect(await run(args)).toMatchObject({ code: 1, stderr: expect.stringContaining('--wal-dir has another one') });
+    // Without the restored WAL in the data directory, only the store's index shows it.
+    const restoredWal = `${walDir}.restored`;
+    renameSync(join(dataDir, 'wal'), restoredWal);
+    expect(await run(args)).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining('check that --wal-dir has the restored WAL'),
+    });
     expect(Buffer.concat(walFiles()).equals(before)).toBe(true);
 
+    renameSync(restoredWal, join(dataDir, 'wal'));
     renameSync(walDir, `${walDir}.old`);
     cpSync(join(dataDir, 'wal'), walDir, { recursive: true });
     await whileRunning(async () => {

@@ -50,7 +50,7 @@ async function prepare(layout: Layout) {
 
 test('Restore a backup keeps the path and the owner of a separate WAL directory', needsCoreutils, async () => {
   const { home, run } = await prepare('a symbolic link');
-  const script = recoveryCommands('Restore a backup', 'data').script.replace('--mark-compacted', '$& --wal-dir wal');
+  const script = recoveryCommands('Restore a backup', 'data').script.replace('restore backup.db', '$& --wal-dir wal');
   await run('mv data/wal .');
   expect(await run(script)).toMatchObject(failure);
   expect(await run(`mkdir wal.old && mv wal/* wal.old\n${script}`)).toMatchObject({ code: 0 });

@@ -122,6 +122,9 @@ export async function revisionOf(file: string): Promise<number> {
   return status.revision;
 }
 
+/** The flags of a restore that keeps the revision and the history. */
+export const keepHistory: readonly string[] = ['--bump-revision', '0'];
+
 /** Restores a backup into the data directories of an unstarted cluster, then starts the cluster. */
 export async function restoreCluster(file: string, cluster: KvdCluster, more: readonly string[] = []): Promise<void> {
   for (const { options } of cluster.members) {

@@ -23,6 +23,10 @@ const row = storedRow(rowKey, KeyValue.encode(KeyValue.create({ key: Buffer.from
 const ids = ['http://a:1', 'http://b:1'].map((url) => computeMemberId([url], 'new'));
 const members = ['a', 'b'].map((name) => ({ name, peerUrls: [`http://${name}:1`] }));
 
+const newIndex = 1_000_000_003;
+const nowMs = Date.UTC(2027, 0);
+const clockAt = (wallMs: number) => Object.assign(new ManualClock(), { wallMs: () => wallMs });
+
 /** A store of the old cluster at index 3 and term 2, with a row in each bucket. */
 async function oldStore(): Promise<Backend> {
   const store = await new MemoryBackendFactory().open('db');
@@ -76,12 +80,13 @@ async function restore(bytes: Buffer, more: Partial<RestoreOptions> = {}): Promi
 }
 
 describe('restored directory', { timeout: 60_000 }, () => {
-  test('has the IDs of a bootstrap with the same flags, and the index and term of the backup', async () => {
+  test('has the member IDs of a bootstrap with the same flags, the term of the backup and a higher index', async () => {
     const made = await restore(await backupOf(await oldStore()));
-    expect(made).toMatchObject({ clusterId: computeClusterId(ids), memberId: ids[1], index: 3, revision: 7 });
+    expect(made).toMatchObject({ memberId: ids[1], index: newIndex, revision: 7 });
+    expect(made.clusterId).not.toBe(computeClusterId(ids));
     const { index, term, confState } = readConsistentIndex(made.store);
     expect({ index, term, voters: new Set(confState.voters), learners: confState.learners }).toEqual({
-      index: 3,
+      index: newIndex,
       term: 2,
       voters: new Set(ids),
       learners: [],
@@ -90,8 +95,8 @@ describe('restored directory', { timeout: 60_000 }, () => {
 
   test('has a WAL for the new member that starts after the backup and is committed up to it', async () => {
     const { disk, clusterId, memberId } = await restore(await backupOf(await oldStore()));
-    const report = await verifyWal({ disk, directory: 'wal', logger: silentLogger }, { committedAtLeast: 3 });
-    expect(report).toMatchObject({ snapshotIndex: 3, lastIndex: 3, commitIndex: 3, tornBytes: 0 });
+    const report = await verifyWal({ disk, directory: 'wal', logger: silentLogger }, { committedAtLeast: newIndex });
+    expect(report).toMatchObject({ snapshotIndex: newIndex, lastIndex: newIndex, commitIndex: newIndex, tornBytes: 0 });
     expect(report.metadata).toMatchObject({ clusterId, memberId });
   });
 
@@ -109,27 +114,59 @@ describe('restored directory', { timeout: 60_000 }, () => {
     expect(store.range(buckets.alarm, { from: '' })).toEqual([]);
   });
 
-  test('of a single member removes the old members in a new epoch, which is pending', async () => {
-    const { store, disk } = await restore(await backupOf(await oldStore()), { members: members.slice(1) });
-    const removedIds = MembershipStore.open(store).removedIds();
-    expect(new Set(removedIds)).toEqual(new Set([77n, epochMarker(epochOf(removedIds))]));
-    const { entries } = await verifyWal({ disk, directory: 'wal', logger: silentLogger });
-    expect([pendingEpochEntry(entries)?.index, entries.length]).toEqual([4, 2]);
-  });
-
-  test('of a single member records the fleet that made the backup', async () => {
+  test('of a single member supersedes the fleet that made the backup in a new epoch, which is pending', async () => {
     const fleetId = 2n ** 63n + 9n;
-    const { store } = await restore(await backupOf(await oldStore(), fleetId), { members: members.slice(1) });
-    expect(MembershipStore.open(store).removedIds()).toContain(predecessorMarker(fleetId, 77n));
+    const backup = await backupOf(await oldStore(), fleetId);
+    const { store, disk, index } = await restore(backup, { members: members.slice(1) });
+    const removedIds = MembershipStore.open(store).removedIds();
+    expect(new Set(removedIds)).toEqual(
+      new Set([77n, predecessorMarker(fleetId, 77n), epochMarker(epochOf(removedIds))]),
+    );
+    const { entries } = await verifyWal({ disk, directory: 'wal', logger: silentLogger });
+    expect([pendingEpochEntry(entries)?.index, entries.length]).toEqual([index + 1, 2]);
   });
 
-  test('gives each restore that starts an epoch its own cluster ID', async () => {
+  test('of a single member has its own cluster ID and a higher index at each restore, even without a bump', async () => {
     const backup = await backupOf(await oldStore());
-    const idAt = async (wallMs: number): Promise<bigint> => {
-      const clock = Object.assign(new ManualClock(), { wallMs: () => wallMs });
-      return (await restore(backup, { members: members.slice(1), clock })).clusterId;
-    };
-    expect(await idAt(1e12)).not.toBe(await idAt(1e12 + 1_000));
+    const at = (ms: number) =>
+      restore(backup, { members: members.slice(1), clock: clockAt(ms), random: new SeededRandom(ms % 7) });
+    const [first, second] = [await at(nowMs), await at(nowMs + 1_000)];
+    expect(second.clusterId).not.toBe(first.clusterId);
+    expect(second.index).toBe(first.index + 100_000);
+  });
+
+  test('of several members has another cluster ID for another bump or other content', async () => {
+    const other = await oldStore();
+    other.put(buckets.authUsers, 'row', Buffer.from('another password'));
+    const backup = await backupOf(await oldStore());
+    const byTime = { bumpRevision: undefined, bumpTimeMs: nowMs };
+    const all = await Promise.all([
+      restore(backup),
+      restore(backup, { bumpRevision: 1 }),
+      restore(backup, byTime),
+      restore(backup, { ...byTime, bumpTimeMs: nowMs + 1 }),
+      restore(await backupOf(other), byTime),
+    ]);
+    expect(new Set(all.map(({ clusterId }) => clusterId)).size).toBe(all.length);
+  });
+
+  test.for<[string, Partial<RestoreOptions>, number]>([
+    ['the clock for a single member', { members: members.slice(1) }, 3_153_600_000_000],
+    ['the minimum if that clock is behind', { members: members.slice(1), clock: clockAt(0) }, 1_000_000_007],
+    ['the minimum for several members', {}, 1_000_000_007],
+    ['the time that several members are given', { bumpTimeMs: nowMs + 1 }, 3_153_600_000_100],
+  ])('is bumped by default, by %s', async ([, options, revision]) => {
+    const defaults = { bumpRevision: undefined, clock: clockAt(nowMs) };
+    const made = await restore(await backupOf(await oldStore()), { ...defaults, ...options });
+    expect([made.revision, decodeMark(made.store.get(buckets.meta, compactionMarks.scheduled)!)]).toEqual([
+      revision,
+      revision,
+    ]);
+  });
+
+  test('is not created with a bump that exceeds the safe integers', async () => {
+    const restored = restore(await backupOf(await oldStore()), { bumpRevision: Number.MAX_SAFE_INTEGER });
+    await expect(restored).rejects.toThrow('exceeds the maximum revision');
   });
 
   test.each(['0.1.0', '0.10.0', '0.17.0'])('requires kvd 0.17.0 if the old cluster required %s', async (needed) => {
@@ -187,7 +224,10 @@ describe('restored directory', { timeout: 60_000 }, () => {
 
   test('is identical on all members except for the member ID and incarnation in the WAL', async () => {
     const bytes = await backupOf(await oldStore());
-    const all = await Promise.all([restore(bytes, { name: 'a' }), restore(bytes, { name: 'b' })]);
+    const hostOf = (name: string, i: number) => ({ name, clock: clockAt(nowMs + i), random: new SeededRandom(i) });
+    const all = await Promise.all(
+      ['a', 'b'].map((name, i) => restore(bytes, { ...hostOf(name, i), bumpRevision: undefined })),
+    );
     const rows = all.map(({ store }) => Object.values(buckets).map((bucket) => store.range(bucket, { from: '' })));
     expect(rows[0]).toEqual(rows[1]);
     expect(new Set(all.map(({ clusterId }) => clusterId)).size).toBe(1);

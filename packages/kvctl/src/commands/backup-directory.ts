@@ -96,7 +96,7 @@ export function stateSummary({ series, state, timeMs, isTimeExact }: SelectedSta
 }
 
 /** Returns milliseconds since 1970. Throws ExitError. */
-export function parseTime(text: string): number {
+export function parseTime(text: string, flag = '--time'): number {
   const [, year, month, day, hour, minute, second = '00', fraction = '', utc, zoneHours, zoneMinutes = '00'] =
     timePattern.exec(text) ?? [];
   const date = `${year}-${month}-${day}`;
@@ -104,5 +104,5 @@ export function parseTime(text: string): number {
   const timeMs = Date.parse(`${date}T${hour}:${minute}:${second}${fraction}${utc === undefined ? offset : 'Z'}`);
   // Date.parse turns February 30 into March 2.
   if (!Number.isNaN(timeMs) && new Date(date).getUTCDate() === Number(day)) return timeMs;
-  throw new ExitError(Exit.badArgs, fromText(`--time "${text}" is not a time such as 2026-12-22T06:48:00Z`));
+  throw new ExitError(Exit.badArgs, fromText(`${flag} "${text}" is not a time such as 2026-12-22T06:48:00Z`));
 }

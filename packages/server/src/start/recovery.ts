@@ -43,6 +43,8 @@ const unverifiedAdvice =
 
 const soleVoterAdvice = 'The only voter of a cluster cannot be replaced, so it follows the first procedure';
 
+const oldWalAdvice = 'After a restore, check that --wal-dir has the restored WAL, and not an older one. Otherwise ';
+
 /** Rows verified per event loop iteration, since an embedded member shares the loop. */
 const rowsPerTurn = 100;
 
@@ -68,7 +70,10 @@ export async function withProcedure(error: unknown, config: MemberConfig, runtim
   if (store === 'intact' && isStandalone === undefined) procedures.push(soleVoterAdvice);
   const doubt = wal === 'corrupt or missing' || isWalVerified ? '' : unverifiedAdvice;
   const advice = `the store is ${store}, and the WAL is ${wal}${doubt}. ${procedures.join('. ')}: ${recoveryGuide}`;
-  if (fault.error instanceof CorruptionError) return withAdvice(fault.error, advice);
+  // A restore raises the store's index past the end of any older WAL.
+  const mayBeOldWal = store === 'intact' && config.embedded === undefined;
+  if (fault.error instanceof CorruptionError)
+    return withAdvice(fault.error, mayBeOldWal ? oldWalAdvice + advice : advice);
   return new StaleDataError(`${fault.error.message}. Otherwise ${advice}`, fault.kind);
 }
 
