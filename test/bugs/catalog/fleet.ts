@@ -70,11 +70,20 @@ export const fleet: readonly Bug[] = [
   },
   {
     id: 'replay-reports-past-epoch',
-    violates: 'safety',
+    test: 'packages/server/src/membership/peer-admission.test.ts',
     fault: 'The survivor of a forced recovery reports its old epoch while it replays its log, so its peers reject it.',
     file: 'packages/server/src/membership/peer-admission.ts',
     from: 'epochOf([...members.removedIds(), ...unapplied.removedIds])',
     to: 'members.has(memberId) ? epochOf(members.removedIds()) : unknownEpoch',
+  },
+  {
+    id: 'recovery-bump-ignores-clock',
+    violates: 'safety',
+    fault:
+      'Every restore adds the same bump, so a second restore of one backup repeats the fencing tokens of the first.',
+    file: 'packages/server/src/start/recovered-revision.ts',
+    from: 'Math.max(byClock, revision + bumpMin + margin)',
+    to: 'revision + bumpMin',
   },
   {
     id: 'restore-inferred-from-member-ids',

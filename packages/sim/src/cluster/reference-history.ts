@@ -1,7 +1,7 @@
 /**
  * The reference history of a simulation: the changes of every revision, as the first member applied
  * them. Other members and replays after crashes must produce identical bytes, and revisions must be
- * consecutive. Reads are checked against it.
+ * consecutive, except for the bump of a forced recovery. Reads are checked against it.
  */
 import type { Key } from '@quorate/base';
 import type { ReferenceHistory as KnownHistory, StoredValue } from '@quorate/checker';
@@ -21,6 +21,8 @@ interface Version {
   readonly record: KeyValue | undefined;
 }
 
+const bumpMin = 1_000_000_000;
+
 export class ReferenceHistory implements KnownHistory {
   readonly #steps = new Map<number, Step>();
   readonly #versions = new Map<Key, Version[]>();
@@ -30,6 +32,10 @@ export class ReferenceHistory implements KnownHistory {
   /** The revision at which the history starts. At first, it is that of an empty store. */
   firstRevision = 1;
   #last = 1;
+  /** Whether a forced recovery has begun, which any later startup may complete. */
+  isForced = false;
+  /** The revision that each bump led to, by the revision before it. */
+  readonly #bumps = new Map<number, number>();
 
   /** Declares that no value is written twice under `prefix`, which {@link revisionOf} requires. */
   expectUniqueValues(prefix: Key): void {
@@ -61,6 +67,21 @@ export class ReferenceHistory implements KnownHistory {
     this.#steps.set(revision, { changes: [...changes], appliedMs: nowMs });
     for (const change of changes) this.#recordChange(revision, change);
     for (const listener of this.#listeners) listener(changes);
+  }
+
+  /** Records that a member has started at `revision`. Throws if a forced recovery has raised it by too little. */
+  started(member: string, revision: number): void {
+    if (!this.isForced || revision <= this.#last) return;
+    if (revision < this.#last + bumpMin) throw new Error(`${member} was bumped from ${this.#last} only to ${revision}`);
+    this.#bumps.set(this.#last, revision);
+    this.#last = revision;
+  }
+
+  /** Yields the revisions in [from, through], without those that a bump has skipped. */
+  *revisions(from: number, through: number): Generator<number> {
+    let revision = from;
+    for (const [before, after] of this.#bumps) if (revision > before && revision < after) revision = after;
+    for (; revision <= through; revision = this.#bumps.get(revision) ?? revision + 1) yield revision;
   }
 
   /** Starts over with the `records` that a store has at `revision`. */

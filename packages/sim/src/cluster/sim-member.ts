@@ -240,7 +240,10 @@ export class SimMember {
     if (this.#program !== undefined) return;
     const rebuildStore = this.volume.defect === 'rebuilding' ? 'yes' : config.rebuildStore;
     startMember({ ...config, rebuildStore }, this.#runtime(simProcess, memory)).then(
-      (member) => this.#started(simProcess, member),
+      (member) => {
+        if (simProcess.alive) this.#options.truth.started(this.name, member.state.store.currentRevision);
+        this.#started(simProcess, member);
+      },
       (error: unknown) => this.fail(error, simProcess),
     );
   }

@@ -224,7 +224,7 @@ export class LocalReaders extends BaseWorkload {
   /** Requires that the keys had the state `found` at one revision during the read. */
   #check(host: SimMember, floor: number, names: readonly string[], found: readonly (KeyValue | undefined)[]): void {
     const { truth } = this.context.cluster;
-    for (let revision = floor; revision <= truth.lastRevision; revision++) {
+    for (const revision of truth.revisions(floor, truth.lastRevision)) {
       if (names.every((name, i) => truth.recordAt(name, revision)?.modRevision === found[i]?.modRevision)) return;
     }
     this.#fail(

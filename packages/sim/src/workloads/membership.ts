@@ -78,7 +78,10 @@ export class Operator extends BaseWorkload {
     const { cluster, scheduler, random } = this.context;
     while (cluster.leader() === undefined) await scheduler.sleep(retryMs);
     expectStableEpochs(cluster);
-    if (cluster.members.length === 1 && chance(random, 50)) forceAlone(cluster.members[0]!);
+    if (cluster.members.length === 1 && chance(random, 50)) {
+      cluster.truth.isForced = true;
+      forceAlone(cluster.members[0]!);
+    }
     await plan();
     // These never get a leader, so under a tiny budget their backlog would take minutes to time out.
     const hasTinyBudget = cluster.onBudget !== undefined;

@@ -27,7 +27,7 @@ export async function hasWholeLog({ disk }: Volume): Promise<boolean> {
   return (await verifyWal({ disk, directory: walDirectory, logger: silentLogger })).snapshotIndex === 0;
 }
 
-/** Restarts the only member with `--force-new-cluster`, which starts an epoch without a fork, and keeps the log. */
+/** Restarts the only member with `--force-new-cluster`, which starts an epoch without a fork, and bumps the revision. */
 export function forceAlone(member: SimMember): void {
   if (member.serving === undefined) return;
   member.crash('process');

@@ -262,8 +262,9 @@ class WatchClient {
   #due(through: number): Change[] {
     const { key, end, noPut, noDelete } = this.#shape;
     const due: Change[] = [];
-    for (let revision = this.#next; revision <= through; revision++) {
-      for (const change of this.#context.cluster.truth.changesAt(revision)) {
+    const { truth } = this.#context.cluster;
+    for (const revision of truth.revisions(this.#next, through)) {
+      for (const change of truth.changesAt(revision)) {
         if (change.type === 'put' ? noPut : noDelete) continue;
         if (end === '' ? change.key === key : change.key >= key && (end === '\0' || change.key < end)) due.push(change);
       }

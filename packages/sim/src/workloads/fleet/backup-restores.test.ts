@@ -1,16 +1,11 @@
 /** Fleets that are restored from real backups, next to the voters of their other generations. */
-import { restoreBackup } from '@quorate/backup';
-import { MemoryDisk, silentLogger } from '@quorate/base';
-import { ManualClock, testSeed } from '@quorate/base/testing';
-import { standalonePeerUrl } from '@quorate/formation';
-import { memberDefaults, storeName } from '@quorate/server';
+import { testSeed } from '@quorate/base/testing';
+import { storeName } from '@quorate/server';
 import { backupOf } from '@quorate/server/testing';
-import { crc32c } from '@quorate/wal';
 import { expect, test, vi } from 'vitest';
-import { epochMs } from '../../cluster/host-clock.ts';
 import { pick, shuffled } from '../../cluster/random.ts';
-import { Volume } from '../../cluster/volume.ts';
 import { type Scenario, simulate } from '../testing/fleet-scenario.ts';
+import { backUp, restoredVolume } from './forks.ts';
 import type { Replica } from './replica.ts';
 
 const sources = [
@@ -27,7 +22,7 @@ test.for(sources)('no generation stops for a leftover voter, after a second rest
     for (let i = 0; i < 3; i++) {
       const voters = i === 0 ? await s.bootstrap() : await handOver(s, await restore(s, backups.at(source)!));
       await s.put(voters[0], `generation ${i}`);
-      backups.push(await backUp(s, pick(random, voters)));
+      backups.push(await backUp(pick(random, voters)));
       await s.stop(...voters);
       generations.push(voters);
     }
@@ -55,7 +50,8 @@ test.for(['a backup without a fleet ID', 'a backup of the restored member alone'
       let backup = [await backupOf(await original[0].spec.volume.backends.durableCopy().open(storeName))];
       if (source.endsWith('alone')) {
         const alone = await restore(s, backup, 'r0');
-        backup = await backUp(s, alone);
+        await s.stored(alone);
+        backup = await backUp(alone);
         await s.stop(alone);
       }
       const earlier = await handOver(s, await restore(s, backup, 'r0'));
@@ -74,34 +70,10 @@ test.for(['a backup without a fleet ID', 'a backup of the restored member alone'
     }),
 );
 
-function backUp(s: Scenario, voter: Replica): Promise<Buffer[]> {
-  return s.call(voter, async (db) => {
-    const blobs: Buffer[] = [];
-    for await (const { blob } of db.maintenance.snapshot()) blobs.push(Buffer.from(blob));
-    return blobs;
-  });
-}
-
 /** Restores a member and starts it. Without `address`, it has the default flags of `kvctl snapshot restore`. */
 async function restore(s: Scenario, backup: Buffer[], address?: string): Promise<Replica> {
   const { fleet } = s;
-  const volume = new Volume();
-  const file = await new MemoryDisk().create('backup.db');
-  await file.writeAndSync(0, backup);
-  await restoreBackup({
-    file,
-    disk: volume.disk,
-    backends: volume.backends,
-    clock: Object.assign(new ManualClock(), { wallMs: () => Math.floor(epochMs + fleet.cluster.scheduler.nowMs) }),
-    random: fleet.random,
-    logger: silentLogger,
-    checksum: crc32c,
-    name: 'default',
-    members: [{ name: 'default', peerUrls: [address === undefined ? standalonePeerUrl : `http://${address}:2380`] }],
-    clusterToken: memberDefaults.initialClusterToken,
-    skipHashCheck: false,
-    bumpRevision: 1_000_000_000,
-  });
+  const volume = await restoredVolume(fleet, backup, address && `http://${address}:2380`, 0);
   return s.start({ volume, address: address ?? fleet.freeAddress(fleet.usedAddresses) });
 }
 

@@ -2,11 +2,14 @@
  * A period in which a fleet may have several histories. It starts with a restore or a forced
  * recovery, and ends when one history has prevailed, with no more help than the manual describes.
  */
-import type { CrashPointName } from '@quorate/base';
+import { restoreBackup } from '@quorate/backup';
+import { type CrashPointName, MemoryDisk, silentLogger } from '@quorate/base';
 import type { LiveMap } from '@quorate/client';
 import { standalonePeerUrl, startMember } from '@quorate/formation';
 import { standaloneTransport } from '@quorate/quorate/internal';
-import { type Member, type MemberConfig, StartError } from '@quorate/server';
+import { type Member, type MemberConfig, memberDefaults, StartError } from '@quorate/server';
+import { crc32c } from '@quorate/wal';
+import { epochMs, HostClock } from '../../cluster/host-clock.ts';
 import { assertNoViolations } from '../../cluster/sim-cluster.ts';
 import type { Program, ProgramHost } from '../../cluster/sim-member.ts';
 import { Volume } from '../../cluster/volume.ts';
@@ -21,6 +24,8 @@ const patienceMs = 60_000;
 const interventionsMax = 4;
 /** A map whose watch is idle notices a replaced store only after a minute. */
 const reloadMsMax = 90_000;
+/** Simulations start before 2026, which a recovery takes for a wrong clock. This moves the operator's clock to 2027. */
+export const operatorOffsetMs: number = Date.UTC(2027, 0) - epochMs;
 const procedureText = /docs\/\S+\.md|\b(?:move|empty)\b.*\b(?:directory|dataDir)\b/is;
 
 /** Suspends the checks that assume one history. Only the `stale` replicas may stop, or lose the writes that they accept. */
@@ -64,13 +69,14 @@ export async function reunite(fleet: Fleet): Promise<void> {
 export async function forceNewCluster(fleet: Fleet, survivor: Replica): Promise<void> {
   fleet.history.mayDiffer = true;
   await fleet.stop(survivor, { leaves: false });
-  await runForcedKvd(fleet, survivor);
+  await runForcedKvd(fleet, survivor, { wallOffsetMs: operatorOffsetMs });
 }
 
 export interface ForcedRun {
   readonly settings?: Partial<MemberConfig>;
   /** Cuts the power at this hit of a crash point, unless the member is ready before that. */
   readonly point?: readonly [CrashPointName, number] | undefined;
+  readonly wallOffsetMs?: number;
   readonly onReady?: (member: Member) => Promise<void>;
 }
 
@@ -78,7 +84,7 @@ export interface ForcedRun {
 export async function runForcedKvd(
   { cluster }: Fleet,
   survivor: Replica,
-  { settings, point, onReady }: ForcedRun = {},
+  { settings, point, wallOffsetMs = 0, onReady }: ForcedRun = {},
 ): Promise<void> {
   const config = { ...cluster.configOf('default', standalonePeerUrl), forceNewCluster: true, ...settings };
   const run = async (host: ProgramHost): Promise<void> => {
@@ -102,10 +108,48 @@ export async function runForcedKvd(
   };
   const sim = cluster.createMember(config, { program });
   sim.volume = survivor.spec.volume;
+  sim.clock.wallOffsetMs = wallOffsetMs;
   cluster.trace.addFault(`kvd runs with --force-new-cluster on the volume of ${survivor.name}`);
   sim.start();
   await cluster.waitFor(() => (sim.alive ? 'kvd to force a new cluster' : undefined));
   if (failure !== undefined) throw failure;
+}
+
+/** Saves a snapshot in the process that owns the replica's directory. */
+export function backUp({ apps }: Replica): Promise<Buffer[]> {
+  const { db, process: simProcess } = apps.find(({ holdsLock }) => holdsLock)!.handle!;
+  const save = async (): Promise<Buffer[]> => {
+    const blobs: Buffer[] = [];
+    for await (const { blob } of db.maintenance.snapshot()) blobs.push(Buffer.from(blob));
+    return blobs;
+  };
+  return new Promise((resolve) => simProcess.guard(() => resolve(save()))());
+}
+
+/** Runs `kvctl snapshot restore` for a single member, with the default bump. */
+export async function restoredVolume(
+  { cluster, random }: Fleet,
+  backup: readonly Buffer[],
+  peerUrl: string = standalonePeerUrl,
+  wallOffsetMs: number = operatorOffsetMs,
+): Promise<Volume> {
+  const volume = new Volume();
+  const file = await new MemoryDisk().create('backup.db');
+  await file.writeAndSync(0, backup);
+  await restoreBackup({
+    file,
+    disk: volume.disk,
+    backends: volume.backends,
+    clock: Object.assign(new HostClock(cluster.scheduler), { wallOffsetMs }).forProcess((fn) => fn),
+    random,
+    logger: silentLogger,
+    checksum: crc32c,
+    name: 'default',
+    members: [{ name: 'default', peerUrls: [peerUrl] }],
+    clusterToken: memberDefaults.initialClusterToken,
+    skipHashCheck: false,
+  });
+  return volume;
 }
 
 /** Recovers from the replica whose store has the most writes. Resolves to false if none has any. */

@@ -48,39 +48,39 @@ test.for<[CrashPointName, number]>([
   }
 });
 
-test('a directory without a seat file is bumped when it first starts in a fleet', () =>
+test('a directory without a seat file is bumped once', () =>
   simulate(3, async (s) => {
     const [survivor, ...lost] = await s.bootstrap();
     await s.stop(...lost);
     await s.choose(survivor);
     await survivor.spec.volume.disk.remove('seat');
-    expect(await s.force(survivor)).toBe(2);
+    expect(await s.force(survivor)).toBe(bump + 2);
     expect(await s.stored(s.start(survivor.spec))).toEqual(['open', bump + 2]);
   }));
 
-test('a directory without a seat file that has accepted a write keeps its history, and does not yield', () =>
+test('a directory without a seat file that has accepted a write is not bumped again, and does not yield', () =>
   simulate(3, async (s) => {
     const [survivor, ...others] = await s.bootstrap();
     await s.choose(survivor);
     await survivor.spec.volume.disk.remove('seat');
-    expect(await s.force(survivor, undefined, {}, true)).toBe(3);
+    expect(await s.force(survivor, undefined, {}, true)).toBe(bump + 3);
     await s.put(others[0], 'lost');
 
     const recovered = s.start(survivor.spec);
     await s.sleep(30_000);
-    for (const replica of [recovered, ...others]) expect(await s.stored(replica)).toEqual(['open', 3]);
-    const { kvs } = await s.call(recovered, (db) => db.kv.get('order', { revision: 2 }));
+    for (const replica of [recovered, ...others]) expect(await s.stored(replica)).toEqual(['open', bump + 3]);
+    const { kvs } = await s.call(recovered, (db) => db.kv.get('order', { revision: bump + 2 }));
     expect(String(kvs[0]?.value)).toBe('open');
   }));
 
-test('a directory that is forced with the settings of a fixed cluster is not bumped', () =>
+test('a directory that is forced with the settings of a fixed cluster is bumped each time', () =>
   simulate(4, async (s) => {
     const [survivor, ...lost] = await s.bootstrap();
     const initialCluster = [survivor, ...lost].map(({ name, sim }) => ({ name, peerUrls: [sim.url] }));
     await s.stop(...lost);
     await s.choose(survivor);
-    expect(await s.force(survivor, undefined, { name: survivor.name, initialCluster })).toBe(2);
-    expect(await s.force(survivor)).toBe(2);
+    expect(await s.force(survivor, undefined, { name: survivor.name, initialCluster })).toBe(bump + 2);
+    expect(await s.force(survivor)).toBe(2 * bump + 2);
   }));
 
 test.for(['at startup', 'while it runs'])('an abandoned recovery yields to a serving quorum %s', (when) =>

@@ -6,7 +6,17 @@ import { Volume } from '../../cluster/volume.ts';
 import { FaultInjector } from '../../faults/injector.ts';
 import { deploy } from './deployments.ts';
 import { Fleet, type Snapshot } from './fleet.ts';
-import { followEverywhere, forceNewCluster, fork, recoverFromBest, reunite } from './forks.ts';
+import {
+  backUp,
+  followEverywhere,
+  forceNewCluster,
+  fork,
+  operatorOffsetMs,
+  recoverFromBest,
+  restoredVolume,
+  reunite,
+  runForcedKvd,
+} from './forks.ts';
 import { appliedOn, storedOn } from './history-checks.ts';
 import type { Operation } from './operation.ts';
 import type { Replica } from './replica.ts';
@@ -20,6 +30,7 @@ export const volumeOperations: readonly Operation[] = [
   { name: 'the leftovers of an earlier fleet', weight: 3, needsHealth: true, run: startLeftovers },
   { name: 'a recovery from one voter', weight: 4, needsHealth: true, run: recoverFromOneVoter },
   { name: 'an abandoned recovery', weight: 3, needsHealth: true, run: abandonRecovery },
+  { name: 'repeated restores of a backup', weight: 4, needsHealth: true, run: restoreRepeatedly },
 ];
 
 /** Requires that no clone ever writes to `fleet`, or becomes its member. */
@@ -191,6 +202,35 @@ async function recoverFromOneVoter(fleet: Fleet): Promise<void> {
   }
   await reunite(fleet);
   await expectMaps();
+}
+
+/**
+ * Replaces the fleet with a backup several times, as after repeated mistakes, and may force it in between. Every
+ * generation must write above the revisions of all earlier ones, because those are the fencing tokens.
+ */
+async function restoreRepeatedly(fleet: Fleet): Promise<void> {
+  const { cluster, random, options, site } = fleet;
+  const replaceWith = async (volumeOf: (voter: Replica) => Promise<Volume>): Promise<void> => {
+    await cluster.scheduler.sleep(logUniform(random, 100, 3_000));
+    const [old, voter] = [fleet.replicas, pick(random, fleet.voters)];
+    fork(fleet, old);
+    await Promise.all(old.map((replica) => fleet.stop(replica, { leaves: false })));
+    const volume = await volumeOf(voter);
+    const kept = await storedOn(volume);
+    site.keepOnly((key) => kept.has(key));
+    site.revisionFloor = site.highestRevision;
+    fleet.create({ volume });
+    while (fleet.replicas.length < options.voters) fleet.create();
+    await reunite(fleet);
+  };
+  const force = async (survivor: Replica): Promise<Volume> => {
+    await runForcedKvd(fleet, survivor, { wallOffsetMs: operatorOffsetMs });
+    return survivor.spec.volume;
+  };
+  const backup = await backUp(pick(random, fleet.voters));
+  await replaceWith(() => restoredVolume(fleet, backup));
+  await replaceWith(() => restoredVolume(fleet, backup));
+  if (chance(random, 50)) await replaceWith(force);
 }
 
 /** The lost voters return after step 2, so the operator leaves the survivor off. Its host boots at any later time. */
