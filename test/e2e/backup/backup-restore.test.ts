@@ -8,7 +8,7 @@ import { copyFileSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Server, ServerCredentials, type ServerWritableStream } from '@grpc/grpc-js';
-import { maintenanceService, SnapshotResponse, StatusResponse } from '@quorate/proto';
+import { kvService, maintenanceService, RangeResponse, SnapshotResponse, StatusResponse } from '@quorate/proto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import {
   expectState,
@@ -281,7 +281,7 @@ describe('a save', () => {
   });
 });
 
-/** Responds to Status, and starts a snapshot that never finishes. */
+/** Responds to Status and Range, and starts a snapshot that never finishes. */
 async function stallingMember(): Promise<string> {
   const asIs = (bytes: Buffer): Buffer => bytes;
   const methodOf = ({ path }: { path: string }, responseStream: boolean) => ({
@@ -296,8 +296,14 @@ async function stallingMember(): Promise<string> {
   const { status, snapshot } = maintenanceService.methods;
   const server = new Server();
   server.addService(
-    { status: methodOf(status, false), snapshot: methodOf(snapshot, true) },
     {
+      range: methodOf(kvService.methods.range, false),
+      status: methodOf(status, false),
+      snapshot: methodOf(snapshot, true),
+    },
+    {
+      range: (_call: unknown, respond: (error: null, bytes: Buffer) => void) =>
+        respond(null, RangeResponse.encode(RangeResponse.create())),
       status: (_call: unknown, respond: (error: null, bytes: Buffer) => void) =>
         respond(null, StatusResponse.encode(StatusResponse.create())),
       snapshot: (call: ServerWritableStream<Buffer, Buffer>) =>
