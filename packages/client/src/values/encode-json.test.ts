@@ -19,6 +19,7 @@ class User {
 
 const lossy: [string, unknown][] = [
   ['NaN', Number.NaN],
+  ['NaN', Object(Number.NaN)],
   ['-Infinity', Number.NEGATIVE_INFINITY],
   ['a BigInt', 1n],
   ['a function', () => 1],
@@ -56,7 +57,9 @@ test.for([[[undefined]], [new Array(1)]])('rejects an array with a missing eleme
 test('rejects a cycle, but neither a repeated object nor a deep one', () => {
   const parent = { children: [] as unknown[] };
   parent.children.push({ parent }, { parent });
-  expect(() => encodeJson(parent)).toThrow(/circular/);
+  expect(() => encodeJson(parent)).toThrow('value.children[0].parent as JSON, because it is a circular reference');
+  const row = { toJSON: (key: string): unknown => (key === 'owner' ? { id: 1 } : { owner: row }) };
+  expect(encodeJson(row)).toBe('{"owner":{"id":1}}');
   const shared = { a: 1 };
   const nested = (leaf: unknown): unknown => Array.from({ length: 500 }).reduce((inner) => [inner, shared], leaf);
   expect(JSON.parse(encodeJson(nested(1)))).toEqual(nested(1));
@@ -73,8 +76,49 @@ test.for<[unknown, unknown]>([
   [new (class Empty {})(), {}],
   [runInNewContext('({ a: {} })'), { a: {} }],
   [Object.create(Object.create(null)), {}],
+  [
+    [Object('ab'), Object(1), Object(false)],
+    ['ab', 1, false],
+  ],
+  [new Proxy({ a: new Proxy([1], {}) }, {}), { a: [1] }],
 ])('converts %o', ([value, stored]) => {
   expect(JSON.parse(encodeJson(value))).toEqual(stored);
+});
+
+test('runs each getter and toJSON once, and stores what it checked', () => {
+  const firstOnly = (): (() => unknown) => {
+    const results = [1];
+    return () => results.pop() ?? Number.NaN;
+  };
+  const value = {
+    field: Object.defineProperty({}, 'a', { get: firstOnly(), enumerable: true }),
+    element: Object.defineProperty([], 0, { get: firstOnly() }),
+    converted: { toJSON: firstOnly() },
+  };
+  expect(encodeJson(value)).toBe('{"field":{"a":1},"element":[1],"converted":1}');
+});
+
+test('accepts a toJSON that returns itself among the other fields', () => {
+  const user = {
+    name: 'ada',
+    password: 'secret',
+    toJSON(): object {
+      const { password: _password, ...others } = this;
+      return others;
+    },
+  };
+  expect(encodeJson(user)).toBe('{"name":"ada"}');
+});
+
+test('keeps a field that is named __proto__', () => {
+  const text = '{"__proto__":{"a":[1]}}';
+  expect(encodeJson(JSON.parse(text))).toBe(text);
+});
+
+const { rawJSON } = JSON as { readonly rawJSON?: (text: string) => unknown };
+
+test.runIf(rawJSON)('keeps the text of JSON.rawJSON', () => {
+  expect(encodeJson({ id: { toJSON: () => rawJSON!('12345678901234567890') } })).toBe('{"id":12345678901234567890}');
 });
 
 test('accepts every JSON value', () => {
