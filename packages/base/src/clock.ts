@@ -29,6 +29,20 @@ export interface Clock {
   soon(fn: () => void): void;
 }
 
+/** Returns a view of `clock` whose timers do not keep the process alive. */
+export function unreferenced(clock: Clock): Clock {
+  return {
+    nowMs: () => clock.nowMs(),
+    wallMs: () => clock.wallMs(),
+    soon: (fn) => clock.soon(fn),
+    after(delayMs, fn) {
+      const timer = clock.after(delayMs, fn);
+      timer.unref?.();
+      return timer;
+    },
+  };
+}
+
 /** Yields to the event loop, so that other work can run between slices of a long operation. */
 export function nextTurn(clock: Pick<Clock, 'soon'>): Promise<void> {
   return new Promise((resolve) => {

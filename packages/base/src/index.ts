@@ -5,7 +5,7 @@ export { Deferred, isThenable, microtask } from './async.ts';
 export { type Backoff, backoffDelayMs } from './backoff.ts';
 export { binarySearch } from './binary-search.ts';
 export { brand } from './brand.ts';
-export { type Clock, nextTurn, sleep, type Timer } from './clock.ts';
+export { type Clock, nextTurn, sleep, type Timer, unreferenced } from './clock.ts';
 export {
   type CrashPointName,
   type CrashPoints,

@@ -305,6 +305,19 @@ describe('a cache', () => {
     expect(outcomes).toEqual(['TimeoutError', 'Ada']);
   });
 
+  test('the timeout of a hung loader does not keep the process alive', async () => {
+    const { clock, here } = await setUp({ loaderTimeoutMs: 12_345 });
+    const after = clock.after.bind(clock);
+    const unreferencedMs: number[] = [];
+    vi.spyOn(clock, 'after').mockImplementation((delayMs, fn) => ({
+      ...after(delayMs, fn),
+      unref: () => void unreferencedMs.push(delayMs),
+    }));
+    void here.get('1', () => new Promise(() => {})).catch(() => {});
+    await clock.run(10);
+    expect(unreferencedMs).toContain(12_345);
+  });
+
   test("callers cannot change each other's value, and the loader keeps its own", async () => {
     const { here, there, value } = await setUp();
     const loaded = { users: [{ name: 'Ada' }] };

@@ -5,7 +5,7 @@
  */
 
 import { inspect } from 'node:util';
-import { sleep, unlessAborted, withSignal } from '@quorate/base';
+import { sleep, unlessAborted, unreferenced, withSignal } from '@quorate/base';
 import { ClosedError, EventType, type Limits, type ValueSpace, type WatchEvent } from '@quorate/client';
 import {
   callListener,
@@ -216,10 +216,10 @@ export class Cache<Value = unknown> {
     // Without options, the loader may be a function whose optional parameters mean something else.
     const call = async (signal: AbortSignal): Promise<Value> =>
       options === undefined ? (load as () => Value)() : load({ signal });
+    // A loader that never settles must not delay the exit of the process.
+    const clock = unreferenced(this.#db.clock);
     const loadInTime = (): Promise<Value> =>
-      withSignal({ clock: this.#db.clock, signals: [], timeoutMs, timeoutError }, (signal) =>
-        unlessAborted(call(signal), signal),
-      );
+      withSignal({ clock, signals: [], timeoutMs, timeoutError }, (signal) => unlessAborted(call(signal), signal));
     const loading = this.#copies.fill(key, () => this.#stored.readOrLoad(key, ttl, loadInTime));
     this.#loads.set(key, loading);
     const finish = (): void => {

@@ -11,7 +11,7 @@
  * attempts. All waits derive from that TTL, so the guard works at any latency.
  */
 import { createHash } from 'node:crypto';
-import { type Clock, Deferred, type Key, keyToBytes, sleep, type Timer } from '@quorate/base';
+import { type Clock, Deferred, type Key, keyToBytes, sleep, type Timer, unreferenced } from '@quorate/base';
 import type { LeaseTimeToLiveResponse } from '@quorate/proto';
 import { Semaphore } from '../common/semaphore.ts';
 import { within } from '../common/time-limits.ts';
@@ -322,17 +322,4 @@ export class GuardedWrite {
     contention.isClaimed = isClaimed;
     if (isClaimed) contention.contendedUntil = contention.writes + contendedWrites;
   }
-}
-
-function unreferenced(clock: Clock): Clock {
-  return {
-    nowMs: () => clock.nowMs(),
-    wallMs: () => clock.wallMs(),
-    soon: (fn) => clock.soon(fn),
-    after(delayMs, fn) {
-      const timer = clock.after(delayMs, fn);
-      timer.unref?.();
-      return timer;
-    },
-  };
 }
