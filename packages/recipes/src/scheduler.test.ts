@@ -186,6 +186,21 @@ test.each([
   expect(attempts).toEqual(expected);
 });
 
+test('starts after the last time of its expression, and makes up for that run', async () => {
+  const { cluster, clock, wall, start } = setUp();
+  const warnings = captureWarnings();
+  const options = { cron: '0 0 5 1 3 * 2027' };
+  const { report } = start(options);
+  await clock.run(1_000);
+  await cluster.settle(report.close());
+  wall.offsetMs += 180 * minuteMs;
+  const dueTimes: Date[] = [];
+  start(options, ({ dueAt }) => dueTimes.push(dueAt));
+  await clock.run(minuteMs);
+  expect(dueTimes).toEqual([new Date('2027-03-01T05:00:00Z')]);
+  expect(warnings).toEqual([expect.stringContaining('schedule report has ended')]);
+});
+
 test('names a thrown object in its warning', async () => {
   const { clock, start } = setUp();
   const warnings = captureWarnings();

@@ -142,8 +142,14 @@ test('keeps the last outcome and the last error for every process', async () => 
   expect(await report.lastOutcome()).toMatchObject({ dueMs: runs[4]!.dueAt.getTime() });
 });
 
-test.for(['0 0 30 2 *', '0 0 0 1 1 * 2001'])('rejects the expression %s, which never fires', (cron) => {
-  expect(() => begin([], { cron })).toThrow('schedule report would never run');
+test('rejects an expression that never fires', () => {
+  expect(() => begin([], { cron: '0 0 30 2 *' })).toThrow('schedule report would never run');
+});
+
+test('warns of an expression whose times have all passed', async () => {
+  const warning = once(process, 'warning');
+  await begin([], { cron: '0 0 0 1 1 * 2001' }).close();
+  expect(await warning).toMatchObject([{ message: expect.stringContaining('schedule report has ended') }]);
 });
 
 test('rejects invalid options', () => {
