@@ -34,6 +34,16 @@ test.for(['text', 'json'] as const)('%s rejects bytes that are not UTF-8, and ke
   expect(await client.bytes.get('k')).toEqual(latin1);
 });
 
+test('text rejects an unpaired surrogate, which json keeps', async () => {
+  const { text, json } = new MiniCluster().client();
+  const half = '😀'.slice(0, 1);
+  await text.put('k', '😀');
+  await expect(text.put('k', half)).rejects.toThrow('unpaired surrogate');
+  await expect(text.update('k', () => half)).rejects.toThrow('unpaired surrogate');
+  await json.put('j', half);
+  expect([await text.get('k'), await json.get('j')]).toEqual(['😀', half]);
+});
+
 test('text keeps U+FFFD and a byte order mark, and json skips the mark', async () => {
   const { text, json } = new MiniCluster().client();
   await text.put('k', '\uFEFF"\uFFFD"');
