@@ -2,12 +2,14 @@
  * Downloads a snapshot that contains every write that was acknowledged before the download began.
  * The Snapshot RPC alone, in etcd too, sends whatever its member has applied, even without a leader.
  */
+import type { Clock } from '@quorate/base';
 import type { KvError, SnapshotResponse } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
 import { isUnavailable, lacksQuorum } from '../calls/call-retry.ts';
 import { isTransient } from '../common/error-kinds.ts';
 import { kvCodeOf, RpcError } from '../common/errors.ts';
-import type { Services } from '../services.ts';
+import type { Kv } from '../kv/kv.ts';
+import type { Maintenance } from './maintenance.ts';
 
 /** Options of a backup. */
 export interface BackupOptions extends CallOptions {
@@ -25,7 +27,11 @@ export interface SnapshotOptions extends BackupOptions {
   readonly confirmTimeoutMs?: number | undefined;
 }
 
-type Source = Pick<Services, 'clock' | 'kv' | 'maintenance'>;
+interface Source {
+  readonly clock: Clock;
+  readonly kv: Kv;
+  readonly maintenance: Maintenance;
+}
 
 /** A member is reachable, but cannot show that it has every acknowledged write. */
 export class StaleMemberError extends RpcError {
