@@ -57,6 +57,8 @@ test('restores a lost cluster with at most one second of writes missing', async 
   await waitForOutput(output, 'Full backup');
   const lease = /lease (\w+) granted/.exec(await kvctl(['lease', 'grant', '3600'], cluster.endpoints[0]))![1]!;
   await putLeased(clients[0]!, history, 'leased', BigInt(`0x${lease}`));
+  await kvctl(['user', 'add', 'alice:secret'], cluster.endpoints[0]);
+  await waitForOutput(output, 'Users and roles recorded');
   const load = new Writers(clients, history, 'w');
   const busyFor = async (ms: number): Promise<void> => {
     const startedMs = Date.now();
@@ -90,6 +92,7 @@ test('restores a lost cluster with at most one second of writes missing', async 
   for (const endpoint of restored.endpoints) {
     expect(await clientOf(endpoint).everything()).toEqual(expected);
     expect(await kvctl(['lease', 'timetolive', lease], endpoint)).toContain('granted with TTL(3600s)');
+    expect(await kvctl(['user', 'list'], endpoint)).toBe('alice\n');
   }
 });
 
@@ -153,6 +156,9 @@ describe('an etcd', needsEtcd, () => {
     const run = (...args: string[]): Promise<string> => kvctl(['backup', ...args], etcd.endpoint);
     for (let i = 0; i < 5; i++) await client.put(`k${i}`, 'before');
     await run('run', backup, '--once');
+    const lease = /lease (\w+) granted/.exec(await kvctl(['lease', 'grant', '3600'], etcd.endpoint))![1]!;
+    await kvctl(['user', 'add', 'alice:secret'], etcd.endpoint);
+    await run('run', backup, '--once');
     await client.putAll([
       ['k1', 'changed'],
       ['new', 'x'.repeat(5_000)],
@@ -162,10 +168,10 @@ describe('an etcd', needsEtcd, () => {
     const { revision } = header!;
     const expected = await client.everything();
     await client.delete('k3');
-    await client.put('k4', 'after');
+    await kvctl(['put', 'k4', 'after', '--lease', lease], etcd.endpoint);
     await run('run', backup, '--once');
     expect(await run('verify', backup, '--running')).toContain(
-      'the running cluster is the same at revision 11; keys: 4',
+      'the running cluster is the same at revision 11; keys: 4\nthe running cluster has the same TTLs; leases: 1\n',
     );
     const restore = ['restore-keys', backup, '--prefix', 'k', '--rev', String(revision)];
     expect(await run(...restore)).toContain('Nothing was written: add --yes for that\n');
@@ -178,5 +184,8 @@ describe('an etcd', needsEtcd, () => {
     const restored = await restoredEtcd(file, installation);
     open.push(() => restored.stop());
     expect(await clientOf(restored.endpoint).everything()).toEqual(expected);
+    // etcd 3.4 does not report changes of users.
+    const users = installation.version.startsWith('3.4') ? '' : 'alice\n';
+    expect(await kvctl(['user', 'list'], restored.endpoint)).toBe(users);
   });
 });

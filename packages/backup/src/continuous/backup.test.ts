@@ -35,9 +35,13 @@ async function expectRevision(
   const restored = await restoredFrom(disk, { revision });
   const kvs = cluster.stateAt(revision);
   expect(restored).toMatchObject({ revision, kvs });
-  for (const { lease } of kvs) {
-    if (lease !== 0n) expect([ttlOf(lease), unknownLeaseTtl]).toContain(restored.leases.get(lease));
+  const unknown = kvs.filter(({ lease }) => lease !== 0n && restored.leases.get(lease) !== ttlOf(lease));
+  // Only a lease that has ended may lack its TTL, and the restore counts its keys.
+  for (const { lease } of unknown) {
+    expect([cluster.leases.has(lease), restored.leases.get(lease)]).toEqual([false, unknownLeaseTtl]);
   }
+  const counts = restored.warnings.flatMap((text) => /60 s after a restore: (\d+)/.exec(text)?.[1] ?? []);
+  expect(counts.map(Number)).toEqual(unknown.length === 0 ? [] : [unknown.length]);
 }
 
 const key = fc.constantFrom('a', 'b', 'c', 'd', 'é', '');
@@ -72,6 +76,8 @@ describe('any history with any interruptions', () => {
         async (steps, { sizeBytes, cutBytes, pick }) => {
           const backup = new TestBackup({ limits: { sizeBytes, ageMs: hourMs }, fullEveryMs: 2 * hourMs });
           const { cluster, clock, disk } = backup;
+          // The leases are granted later, so that only the changes have their TTLs.
+          await backup.once();
           for (const id of [1n, 2n, 3n]) cluster.leases.set(id, ttlOf(id));
           let isRunning = false;
           for (const one of steps) {
@@ -289,22 +295,6 @@ test('a time before the first full backup can be restored unless its revision wa
     if (isCompacted) await expect(restored).rejects.toThrow('revision 2 was already compacted when 0001-');
     else expect(String((await restored).kvs[0]!.value)).toBe('then');
   }
-});
-
-test('users and roles come from the preceding full backup', async () => {
-  const backup = new TestBackup({ fullEveryMs: hourMs });
-  const { cluster, clock } = backup;
-  cluster.users.set('root', 'old');
-  backup.start();
-  await clock.run(1_000);
-  cluster.users.set('root', 'new');
-  cluster.write([{ key: 'a', value: '1' }]);
-  await clock.run(2 * hourMs);
-  cluster.write([{ key: 'a', value: '2' }]);
-  await clock.run(1_000);
-  await backup.stop();
-  expect((await backup.restored({ revision: 1 })).users).toEqual(new Map([['root', 'old']]));
-  expect((await backup.restored({ revision: 3 })).users).toEqual(new Map([['root', 'new']]));
 });
 
 test('a full backup taken while the clock was ahead does not postpone the next one', async () => {

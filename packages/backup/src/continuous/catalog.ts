@@ -50,7 +50,7 @@ export async function endOfSeries(disk: Disk, { fulls, changes }: Series): Promi
   return { revision, timeMs, clusterId: undefined, corruption, tornBytes: 0 };
 }
 
-export async function totalBytes(disk: Disk, files: readonly BackupFile[]): Promise<number> {
+export async function totalBytes(disk: Disk, files: readonly Pick<BackupFile, 'name'>[]): Promise<number> {
   let sizeBytes = 0;
   for (const { name } of files) {
     const file = await disk.open(name, { write: false });

@@ -1,7 +1,8 @@
 /** Summarizes a backup directory for `backup list`, with one part per full backup. */
 import type { Disk } from '@quorate/base';
-import { endOfSeries, listSeries, type Series, totalBytes } from './catalog.ts';
-import type { BackupFile } from './file-names.ts';
+import { endOfSeries, listSeries, type Series, timeText, totalBytes } from './catalog.ts';
+import { type BackupFile, compareFiles } from './file-names.ts';
+import { accessFilesOf } from './select-access.ts';
 
 /** A full backup and the changes up to the next one. Every revision in between can be restored. */
 export interface BackupPart {
@@ -30,9 +31,20 @@ export async function listContents(disk: Disk): Promise<BackupContents> {
     if (last.corruption !== undefined) {
       warnings.push(`${last.corruption}; series ${series.number} is readable up to revision ${last.revision}`);
     }
+    const accessFiles = await accessFilesOf(disk, series);
+    const [gap, newestFull] = [accessFiles.at(-1), series.fulls.at(-1)];
+    if (gap?.kind === 'access-gap' && compareFiles(gap, newestFull!) > 0) {
+      warnings.push(
+        `series ${series.number} lacks a change of users, roles or authentication after ${timeText(gap.timeMs)}`,
+      );
+    }
     for (const [i, full] of series.fulls.entries()) {
       const next = series.fulls[i + 1];
       const end = next ?? last;
+      const changes = changesBetween(series, i === 0 ? 0 : full.revision, next);
+      const access = accessFiles.filter(
+        (file) => compareFiles(file, full) > 0 && (next === undefined || compareFiles(file, next) <= 0),
+      );
       parts.push({
         series: series.number,
         firstRevision: full.revision,
@@ -40,7 +52,7 @@ export async function listContents(disk: Disk): Promise<BackupContents> {
         fromMs: full.timeMs,
         toMs: end.timeMs,
         fullBytes: await totalBytes(disk, [full]),
-        changesBytes: await totalBytes(disk, changesBetween(series, i === 0 ? 0 : full.revision, next)),
+        changesBytes: await totalBytes(disk, [...changes, ...access]),
       });
     }
   }

@@ -8,13 +8,19 @@
  * The first number is the series: a part of the cluster's history without a gap. The next series
  * starts when the cluster has compacted the changes that would follow, or was restored or replaced.
  */
-export interface BackupFile {
+export interface BackupFile extends FilePosition {
   readonly name: string;
   readonly kind: 'full' | 'changes';
-  readonly series: number;
   /** The revision of a full backup, or the first revision that a change file can hold. */
   readonly revision: number;
   /** When the file was started, truncated to seconds. */
+  readonly timeMs: number;
+}
+
+/** The place of a file in the history. */
+export interface FilePosition {
+  readonly series: number;
+  readonly revision: number;
   readonly timeMs: number;
 }
 
@@ -27,7 +33,12 @@ const pattern = /^(\d{4,})-(\d{16})-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\.(db
 /** Truncates the time to seconds. */
 export function nameOf({ kind, series, revision, timeMs }: Omit<BackupFile, 'name'>): string {
   const time = new Date(timeMs).toISOString().replace(/[-:]|\.\d+/g, '');
-  return `${String(series).padStart(4, '0')}-${String(revision).padStart(16, '0')}-${time}.${extensions[kind]}`;
+  return `${stemOf(series, revision)}-${time}.${extensions[kind]}`;
+}
+
+/** Returns the start of a name, before its time. */
+export function stemOf(series: number, revision: number): string {
+  return `${String(series).padStart(4, '0')}-${String(revision).padStart(16, '0')}`;
 }
 
 /** Returns undefined for a file that is not part of the backup. */
@@ -46,6 +57,6 @@ export function parseName(name: string): BackupFile | undefined {
 }
 
 /** Sorts in history order. */
-export function compareFiles(a: BackupFile, b: BackupFile): number {
+export function compareFiles(a: FilePosition, b: FilePosition): number {
   return a.series - b.series || a.revision - b.revision || a.timeMs - b.timeMs;
 }

@@ -38,7 +38,7 @@ export interface TimeBracket {
 
 /**
  * Yields the changes in a range, from the ordered `files` of one series. Leases are yielded to the
- * end of the last file, because a TTL is written shortly after the change that uses the lease.
+ * end of the last file, because releases up to 0.17.0 wrote a TTL after the change that uses it.
  * Rejects with BackupError if a revision is missing or unreadable.
  */
 export async function* recordedChanges(

@@ -11,6 +11,11 @@ export type RecorderEvent =
   | { readonly kind: 'broken'; readonly reason: BreakReason }
   | ({ readonly kind: 'full' } & TakenFull)
   | { readonly kind: 'fullFailed'; readonly error: unknown }
+  | { readonly kind: 'accessFailed'; readonly error: unknown }
+  /** A change of users, roles or authentication was recorded. */
+  | { readonly kind: 'access'; readonly revision: number }
+  /** The server does not report such changes, so only full backups have them. */
+  | { readonly kind: 'accessUnsupported' }
   | { readonly kind: 'removed'; readonly names: readonly string[] }
   /** Since `sinceMs`, the cluster has neither sent changes nor confirmed that there are none. */
   | { readonly kind: 'stalled'; readonly sinceMs: number }

@@ -4,6 +4,7 @@
  * backup: after a compaction, a restore, or a switch to another cluster.
  */
 import { BackupError, orBackupError } from '../backup-error.ts';
+import { accessPartName, listAccessFiles } from './access-files.ts';
 import { listSeries } from './catalog.ts';
 import { fullPartName } from './file-names.ts';
 import { endOf } from './recorded-changes.ts';
@@ -18,6 +19,7 @@ import { SeriesRecorder, type SeriesStart } from './series-recorder.ts';
 export async function record(options: RecorderOptions): Promise<number> {
   // If the disk is full, nothing can be written before space is freed.
   await options.disk.remove(fullPartName);
+  await options.disk.remove(accessPartName);
   await applyRetention(options);
   let start = await resumeSeries(options);
   let lastRevision = 0;
@@ -50,6 +52,7 @@ async function resumeSeries({ disk, onEvent }: RecorderOptions): Promise<SeriesS
     series: series.number,
     clusterId: end.clusterId,
     revision: end.revision,
+    timeMs: end.timeMs,
     isNew: false,
     // A file with an unreadable tail is left as it is.
     appendTo: end.unreadableBytes > 0 ? undefined : file,
@@ -58,8 +61,18 @@ async function resumeSeries({ disk, onEvent }: RecorderOptions): Promise<SeriesS
 }
 
 /** Starts the next series at the current revision of the cluster. */
-async function nextSeries({ disk, cluster, signal }: RecorderOptions): Promise<SeriesStart> {
+async function nextSeries({ disk, cluster, clock, signal }: RecorderOptions): Promise<SeriesStart> {
   const { clusterId, revision } = (await cluster.kv.get('\0', { keysOnly: true }, { signal })).header;
-  const series = ((await listSeries(disk)).at(-1)?.number ?? 0) + 1;
-  return { series, clusterId, revision, isNew: true, appendTo: undefined, lastFullMs: undefined };
+  // Access files can outlast their series, because releases up to 0.17.0 do not delete them.
+  const used = [(await listSeries(disk)).at(-1)?.number, (await listAccessFiles(disk)).at(-1)?.series];
+  const series = Math.max(...used.map((number) => number ?? 0)) + 1;
+  return {
+    series,
+    clusterId,
+    revision,
+    timeMs: clock.wallMs(),
+    isNew: true,
+    appendTo: undefined,
+    lastFullMs: undefined,
+  };
 }

@@ -71,3 +71,14 @@ test('does not overwrite a concurrent write', async () => {
   expect(values()).toContain('app/a=mine');
   expect(values()).toContain('app/held=5');
 });
+
+test('keeps the lease of a key, and skips a key whose lease ends just before its write', async () => {
+  const kept = await afterMistake();
+  await kept.restore();
+  expect(kept.cluster.stateAt(kept.cluster.revision).filter(({ lease }) => lease === 1n)).toHaveLength(1);
+
+  const { cluster, restore, values } = await afterMistake();
+  cluster.beforeCall = (path) => void (path === kvService.methods.txn.path && cluster.leases.delete(1n));
+  expect(namesOf(await restore())).toMatchObject({ expired: ['app/lost', 'app/held'] });
+  expect(values()).toEqual(['app/a=1', 'app/b=again', 'app/c=3', 'app/new=7', 'apple=4']);
+});

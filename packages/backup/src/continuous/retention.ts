@@ -1,6 +1,7 @@
 /** Deletes the files that the retention period no longer needs. */
 import type { Disk } from '@quorate/base';
 import { BackupError, orBackupError } from '../backup-error.ts';
+import { listAccessFiles, readAccessContent } from './access-files.ts';
 import { listSeries, type Series } from './catalog.ts';
 import { type BackupFile, compareFiles } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
@@ -16,7 +17,7 @@ export async function applyRetention({ disk, clock, keepMs, onEvent }: RecorderO
   const all = await listSeries(disk);
   const candidates = all.flatMap(({ fulls }) => fulls).filter(({ timeMs }) => timeMs <= sinceMs);
   for (const base of candidates.reverse()) {
-    const names = filesBefore(all, base).map(({ name }) => name);
+    const names = [...filesBefore(all, base).map(({ name }) => name), ...(await accessNamesBefore(disk, base))];
     if (names.length === 0) return;
     if (!(await isIntact(disk, base))) continue;
     for (const name of names) {
@@ -41,6 +42,17 @@ function filesBefore(all: readonly Series[], base: BackupFile): BackupFile[] {
     ),
   );
   return [...fulls, ...changes];
+}
+
+/** The newest come first, so an interrupted deletion leaves no file whose base is missing. */
+async function accessNamesBefore(disk: Disk, full: BackupFile): Promise<string[]> {
+  const files = await listAccessFiles(disk);
+  const expired = files.filter((file) => compareFiles(file, full) < 0).map(({ name }) => name);
+  // Later files have the same base as the first one that is kept, or a newer one.
+  const kept = files.slice(expired.length).find(({ kind }) => kind === 'access');
+  const content = kept === undefined ? undefined : await orBackupError(readAccessContent(disk, kept.name));
+  if (content instanceof BackupError) return [];
+  return expired.filter((name) => name !== content?.base).reverse();
 }
 
 async function isIntact(disk: Disk, { name }: BackupFile): Promise<boolean> {

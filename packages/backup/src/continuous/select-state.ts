@@ -8,9 +8,12 @@ import { endOfSeries, listSeries, type Series, type SeriesEnd, timeText } from '
 import { ChangeFile } from './change-file.ts';
 import type { BackupFile } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
+import { keysText } from './key-group.ts';
 import { bracketTime } from './recorded-changes.ts';
+import { selectAccess } from './select-access.ts';
 import { StateAt } from './state-at.ts';
 import { diffStates } from './state-diff.ts';
+import { unknownLeaseTtl } from './write-snapshot.ts';
 
 /** With neither a revision nor a time, selects the newest state. */
 export interface StateSelector {
@@ -34,7 +37,7 @@ interface Target {
   readonly revision: number;
   /** Preferred over the time at which the revision was recorded. */
   readonly timeMs?: number;
-  /** Prefers full backups taken by this time: later ones may have other users and roles. */
+  /** Selects among the users and roles that the cluster had at the revision. Infinity for the newest. */
   readonly requestedMs?: number;
   readonly warnings: readonly string[];
 }
@@ -42,8 +45,11 @@ interface Target {
 /** A connected recorder writes a record at least every 20 seconds. */
 const recordIntervalMaxMs = 30_000;
 
-/** Opens the selected state, with only the keys that have `prefix`. Rejects with BackupError. */
-export async function openState(disk: Disk, selector: StateSelector = {}, prefix: Key = ''): Promise<SelectedState> {
+/**
+ * Opens the selected state for a restore. With a `prefix`, it has only those keys, and neither users
+ * nor warnings about TTLs. Rejects with BackupError.
+ */
+export async function openState(disk: Disk, selector: StateSelector = {}, prefix?: Key): Promise<SelectedState> {
   const all = await selectSeries(disk, selector.series);
   if (all.every(({ fulls }) => fulls.length === 0)) {
     const where = selector.series === undefined ? 'this directory' : `series ${selector.series}`;
@@ -92,7 +98,7 @@ export async function describeRollback(
   );
 }
 
-async function openNewest(disk: Disk, all: readonly Series[], prefix: Key): Promise<SelectedState> {
+async function openNewest(disk: Disk, all: readonly Series[], prefix?: Key): Promise<SelectedState> {
   const series = all.at(-1)!;
   if (series.fulls.length === 0) {
     const { number } = all.findLast(({ fulls }) => fulls.length > 0)!;
@@ -108,7 +114,14 @@ async function openNewest(disk: Disk, all: readonly Series[], prefix: Key): Prom
     const { name } = series.changes.at(-1)!;
     warnings.push(`${name} ends with an incomplete write of ${end.tornBytes} bytes: it is in use, or was truncated`);
   }
-  const selected = await openTarget(disk, { series, revision: end.revision, timeMs: end.timeMs, warnings }, prefix);
+  const target = {
+    series,
+    revision: end.revision,
+    timeMs: end.timeMs,
+    requestedMs: Number.POSITIVE_INFINITY,
+    warnings,
+  };
+  const selected = await openTarget(disk, target, prefix);
   if (rollback === undefined || selected.state.keyCount > 0) return selected;
   await selected.state.close();
   throw new BackupError(`the newest state has no keys; ${rollback}, or --series ${series.number} for the empty state`);
@@ -122,7 +135,12 @@ function corruptEnd({ number }: Series, { corruption, revision, timeMs }: Series
 }
 
 /** A restored cluster reuses revisions, so several series may have this one. */
-async function openRevision(disk: Disk, all: readonly Series[], revision: number, prefix: Key): Promise<SelectedState> {
+async function openRevision(
+  disk: Disk,
+  all: readonly Series[],
+  revision: number,
+  prefix?: Key,
+): Promise<SelectedState> {
   const matches: Series[] = [];
   const ranges: string[] = [];
   const warnings: string[] = [];
@@ -227,7 +245,7 @@ async function uncoveredTime(disk: Disk, all: readonly Series[], previous: Serie
 }
 
 /** Tries each full backup of the series, since any of them leads to the same keys. */
-async function openTarget(disk: Disk, target: Target, prefix: Key): Promise<SelectedState> {
+async function openTarget(disk: Disk, target: Target, prefix?: Key): Promise<SelectedState> {
   const { series, revision } = target;
   let failure: BackupError | undefined;
   for (const full of fullsByPreference(target)) {
@@ -240,10 +258,31 @@ async function openTarget(disk: Disk, target: Target, prefix: Key): Promise<Sele
     if (failure !== undefined) {
       warnings.push(`${failure.message}; using ${full.name} instead, which also provides the users and roles`);
     }
+    if (prefix === undefined) warnings.push(...(await prepareRestore(disk, target, state)));
     const timeMs = target.timeMs ?? state.recordedMs;
     return { state, series: series.number, timeMs: timeMs ?? full.timeMs, isTimeExact: timeMs !== undefined, warnings };
   }
   throw failure ?? new BackupError(`revision ${revision} is in series ${series.number}, which has no full backup`);
+}
+
+/** Gives the state its users and roles, and returns what is doubtful about them or the TTLs. Closes it on failure. */
+async function prepareRestore(
+  disk: Disk,
+  { series, revision, requestedMs }: Target,
+  state: StateAt,
+): Promise<string[]> {
+  try {
+    const access = await selectAccess(disk, { series, revision, timeMs: requestedMs }, state.full);
+    state.access = access.state;
+    const warnings = access.warning === undefined ? [] : [access.warning];
+    const unknown = await state.keysWithUnknownTtl();
+    if (unknown.count === 0) return warnings;
+    const reason = 'some leases ended before their TTL was recorded';
+    return [...warnings, `${reason}; keys that expire ${unknownLeaseTtl} s after a restore: ${keysText(unknown)}`];
+  } catch (error) {
+    await state.close();
+    throw error;
+  }
 }
 
 /** The closest preceding full backups come first. Later ones may have the revision as history. */

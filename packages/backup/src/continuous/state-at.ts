@@ -3,11 +3,15 @@
  * Memory holds only which version of each key is live; the versions are reread from the files.
  */
 import type { Disk, Key, LeaseId } from '@quorate/base';
+import { readKeyValueLease } from '@quorate/proto';
 import { BackupError } from '../backup-error.ts';
 import { LiveVersions } from '../live-versions.ts';
+import type { AccessState } from './access-state.ts';
 import type { BackupFile } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
+import { KeyGroup } from './key-group.ts';
 import { recordedChanges } from './recorded-changes.ts';
+import { StateLeases } from './state-leases.ts';
 import { type Version, versionsOf } from './version.ts';
 
 /** The files that hold a state. */
@@ -22,10 +26,12 @@ export interface StateFiles {
 export class StateAt {
   readonly full: FullBackup;
   readonly revision: number;
+  /** Replaces the users and roles of the full backup in an export. */
+  access: AccessState | undefined;
   readonly #disk: Disk;
   readonly #files: StateFiles;
   readonly #live: LiveVersions;
-  readonly #leaseTtls = new Map<LeaseId, number>();
+  #leases = new StateLeases();
   #recordedMs: number | undefined;
 
   private constructor(disk: Disk, files: StateFiles, full: FullBackup, prefix: Key) {
@@ -55,9 +61,8 @@ export class StateAt {
     return this.#live.count;
   }
 
-  /** Granted TTLs in seconds, for the leases whose TTL was recorded. */
-  get leaseTtls(): ReadonlyMap<LeaseId, number> {
-    return this.#leaseTtls;
+  get leases(): StateLeases {
+    return this.#leases;
   }
 
   /** When the revision was recorded. Undefined if it precedes the full backup. */
@@ -77,6 +82,27 @@ export class StateAt {
     for await (const { changes } of this.#changes()) yield versionsOf(changes).filter(isLive);
   }
 
+  /** Yields the keys that have a lease. */
+  async *leasedKeys(): AsyncGenerator<readonly { readonly key: Key; readonly lease: LeaseId }[], void, undefined> {
+    for await (const versions of this.versions()) {
+      const keys = this.full.decode(() =>
+        versions.map(({ key, record }) => ({ key, lease: readKeyValueLease(record) })),
+      );
+      yield keys.filter(({ lease }) => lease !== 0n);
+    }
+  }
+
+  /** Returns the keys whose lease has no TTL in the backup. */
+  async keysWithUnknownTtl(): Promise<KeyGroup> {
+    const unknown = new KeyGroup();
+    // A full backup has the leases of its own keys, but not those of its history.
+    if (this.revision >= this.#files.full.revision && !this.#leases.hasUnknown) return unknown;
+    for await (const keys of this.leasedKeys()) {
+      for (const { key, lease } of keys) if (this.#leases.ttlOf(lease) === undefined) unknown.add(key);
+    }
+    return unknown;
+  }
+
   async close(): Promise<void> {
     await this.full.close();
   }
@@ -88,10 +114,12 @@ export class StateAt {
     }
     if (revision === full.revision) this.#recordedMs = full.timeMs;
     for await (const versions of this.full.versions(revision)) this.#live.add(versions);
-    for await (const { timeMs, changes, lease } of this.#changes()) {
+    this.#leases = await StateLeases.of(this.full);
+    for await (const record of this.#changes()) {
+      const { timeMs, changes } = record;
       this.#live.add(versionsOf(changes));
       if (changes.length > 0) this.#recordedMs = timeMs;
-      if (lease !== undefined) this.#leaseTtls.set(lease.id, lease.ttl);
+      this.#leases.add(record);
     }
   }
 

@@ -1,14 +1,12 @@
-/** Downloads a full backup from the cluster. */
+/** Downloads a snapshot from the cluster, for a full backup or for its users and roles. */
 import { type Clock, type ClusterId, type Disk, isDiskFull } from '@quorate/base';
-import { receiveSnapshot } from '@quorate/client/internal';
+import { callerAccess, receiveSnapshot } from '@quorate/client/internal';
+import { maintenanceService } from '@quorate/proto';
 import { BackupError } from '../backup-error.ts';
 import { fullPartName, nameOf } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
-import type { SourceCluster } from './source-cluster.ts';
+import { requestTimeoutMs, type SourceCluster } from './source-cluster.ts';
 import { syncDirectory } from './sync-directory.ts';
-
-/** Timeout for a member to show that it is caught up. */
-const readTimeoutMs = 5_000;
 
 export interface TakeOptions {
   readonly disk: Disk;
@@ -26,56 +24,80 @@ export interface TakenFull {
   readonly sizeBytes: number;
 }
 
+interface DownloadOptions extends TakeOptions {
+  readonly partName: string;
+  /** Requests only the auth buckets. etcd and releases up to 0.17.0 send everything. */
+  readonly authOnly: boolean;
+}
+
+/** A snapshot that is durable, read back and confirmed. */
+interface Download extends TakenFull {
+  readonly snapshot: FullBackup;
+  readonly timeMs: number;
+}
+
+/** Saves a snapshot as a full backup. Rejects with the last member's error. */
+export function takeFull(options: TakeOptions): Promise<TakenFull> {
+  const { disk, series } = options;
+  return withSnapshot(
+    { ...options, partName: fullPartName, authOnly: false },
+    async ({ revision, timeMs, sizeBytes }) => {
+      await disk.rename(fullPartName, nameOf({ kind: 'full', series, revision, timeMs }));
+      await syncDirectory(disk);
+      return { revision, sizeBytes };
+    },
+  );
+}
+
 /**
- * Saves the snapshot of the first member that is caught up and sends all of it. The file gets its
- * final name once it is durable, read back and confirmed. Rejects with the last member's error.
+ * Downloads the snapshot of the first member that is caught up and sends all of it. The file is
+ * deleted after `use`, unless that renames it. Rejects with the last member's error.
  */
-export async function takeFull(options: TakeOptions): Promise<TakenFull> {
-  const { cluster, clusterId, signal } = options;
+export async function withSnapshot<T>(options: DownloadOptions, use: (download: Download) => Promise<T>): Promise<T> {
+  const { disk, cluster, clusterId, partName, signal } = options;
   let failure: unknown;
   for (const endpoint of cluster.endpoints) {
     signal.throwIfAborted();
     try {
       // After a linearizable read, the member has applied everything that was committed before.
-      const { header } = await cluster.kv.get('\0', { keysOnly: true }, { endpoint, signal, timeoutMs: readTimeoutMs });
+      const call = { endpoint, signal, timeoutMs: requestTimeoutMs };
+      const { header } = await cluster.kv.get('\0', { keysOnly: true }, call);
       if (header.clusterId !== clusterId) throw new BackupError(`${endpoint} belongs to another cluster`);
-      return await takeFrom(endpoint, options);
+      return await downloadFrom({ endpoint, revision: header.revision }, options, use);
     } catch (error) {
       // No other member can help with a full disk, and its error would hide this one.
       if (isDiskFull(error)) throw error;
       failure = error;
+    } finally {
+      await disk.remove(partName).catch(() => undefined);
     }
   }
   throw failure;
 }
 
-async function takeFrom(endpoint: string, options: TakeOptions): Promise<TakenFull> {
-  const { disk, cluster, clock, series, confirm, signal } = options;
+async function downloadFrom<T>(
+  { endpoint, revision: revisionBefore }: { readonly endpoint: string; readonly revision: number },
+  { disk, cluster, clock, partName, authOnly, confirm, signal }: DownloadOptions,
+  use: (download: Download) => Promise<T>,
+): Promise<T> {
   const timeMs = clock.wallMs();
-  await disk.remove(fullPartName);
-  const file = await disk.create(fullPartName);
+  await disk.remove(partName);
+  const file = await disk.create(partName);
+  let snapshot: FullBackup | undefined;
   try {
-    const pieces = cluster.maintenance.snapshot({ endpoint, signal, timeoutMs: Number.POSITIVE_INFINITY });
+    const call = { endpoint, signal, timeoutMs: Number.POSITIVE_INFINITY };
+    const pieces = authOnly
+      ? callerAccess.callerOf(cluster).serverStream(maintenanceService.methods.snapshot, { authOnly }, call)
+      : cluster.maintenance.snapshot(call);
     const { sizeBytes } = await receiveSnapshot(pieces, (bytes, position) => file.write(position, bytes));
     await file.sync();
-    const revision = await revisionOf(disk, fullPartName);
+    snapshot = await FullBackup.open(disk, partName);
+    // A snapshot without keys does not show its revision.
+    const revision = Math.max(await snapshot.revision(), authOnly ? revisionBefore : 0);
     await confirm(revision);
-    await disk.rename(fullPartName, nameOf({ kind: 'full', series, revision, timeMs }));
-    await syncDirectory(disk);
-    return { revision, sizeBytes };
-  } catch (error) {
-    await disk.remove(fullPartName).catch(() => undefined);
-    throw error;
+    return await use({ snapshot, revision, timeMs, sizeBytes });
   } finally {
+    await snapshot?.close();
     await file.close();
-  }
-}
-
-async function revisionOf(disk: Disk, name: string): Promise<number> {
-  const full = await FullBackup.open(disk, name);
-  try {
-    return await full.revision();
-  } finally {
-    await full.close();
   }
 }

@@ -25,6 +25,8 @@ test('an intact backup matches its cluster', async () => {
     notes: [
       'series 1: revisions 2 to 4 are intact; keys at the end: 1, as of 2023-11-14T23:37:21.000Z',
       'the running cluster is the same at revision 4; keys: 1',
+      'the running cluster has the same TTLs; leases: 0',
+      'the running cluster has the same users and roles; authentication is disabled',
     ],
     problems: [],
   });
@@ -70,4 +72,33 @@ test('reports corruption in the newest change file, but not a torn write', async
     `is corrupt at byte ${frameAt}: ${bytes.length - frameAt} bytes of changes after revision 3 are unreadable`,
   );
   expect(await reasonFor(changed(20))).toBe('has a corrupt header');
+});
+
+test('reports a TTL that is missing from the backup, until a full backup has it', async () => {
+  const backup = await backedUp();
+  const { disk, cluster, clock } = backup;
+  cluster.write([{ key: 'token', value: '', lease: 7n }]);
+  await backup.once();
+  cluster.leases.set(7n, 3_600);
+  expect((await verifyBackup(disk, cluster.connect())).problems).toMatchObject([
+    { reason: expect.stringContaining('keys whose TTL is missing or differs from the cluster\'s: 1, such as "token"') },
+  ]);
+  clock.advance(hourMs);
+  await backup.once();
+  expect((await verifyBackup(disk, cluster.connect())).problems).toEqual([]);
+});
+
+test('reports other users, unless a running recorder is about to record them', async () => {
+  const backup = await backedUp();
+  const { disk, cluster, clock } = backup;
+  const problems = async () => (await clock.settle(verifyBackup(disk, cluster.connect()))).problems;
+  cluster.setUser('root', 'hash');
+  expect(await problems()).toMatchObject([
+    { reason: expect.stringContaining('users, roles or authentication differ') },
+  ]);
+  backup.start();
+  await clock.run(1_000);
+  cluster.authStatus.enabled = true;
+  expect(await problems()).toEqual([]);
+  await backup.stop();
 });

@@ -1,14 +1,20 @@
 /**
  * `backup verify`: reads every file, checks that the changes after each full backup lead to the
- * state in the next one, and optionally compares the newest state with the running cluster.
+ * state in the next one, and optionally compares the newest keys, TTLs and users with the running cluster.
  */
-import { type Disk, formatId } from '@quorate/base';
+import { type Disk, formatId, type LeaseId, sleep } from '@quorate/base';
 import { KvError } from '@quorate/proto';
 import { BackupError, orBackupError } from '../backup-error.ts';
+import { readAccessFile } from './access-files.ts';
+import { accessPollMs } from './access-recorder.ts';
+import { accessVersionOf, fetchAccessVersion, isAuthEnabled } from './access-state.ts';
 import { endOfSeries, listSeries, type Series, type SeriesEnd, timeText } from './catalog.ts';
 import { clusterState } from './cluster-keys.ts';
 import type { BackupFile } from './file-names.ts';
+import { KeyGroup, keysText } from './key-group.ts';
+import { fetchLeaseTtls } from './lease-ttls.ts';
 import { endOf } from './recorded-changes.ts';
+import { accessFilesOf, selectAccess } from './select-access.ts';
 import { describeRollback } from './select-state.ts';
 import type { SourceCluster } from './source-cluster.ts';
 import { StateAt, type StateFiles, withState } from './state-at.ts';
@@ -28,6 +34,10 @@ interface BackupProblem {
   readonly reason: string;
 }
 
+/** How long a running recorder gets to record a recent change of users or roles. */
+const accessWaitMs = 3 * accessPollMs;
+const accessRetryMs = 1_000;
+
 /** Rejects only if there is no full backup, or files or members cannot be read at all. */
 export async function verifyBackup(disk: Disk, cluster?: SourceCluster): Promise<BackupReport> {
   const all = await listSeries(disk);
@@ -42,6 +52,13 @@ export async function verifyBackup(disk: Disk, cluster?: SourceCluster): Promise
     for (const [i, full] of series.fulls.entries()) {
       await report.check(full, checkFull(disk, series, full, series.fulls[i - 1]));
     }
+    for (const file of await accessFilesOf(disk, series)) {
+      if (file.kind === 'access')
+        await report.check(
+          file,
+          readAccessFile(disk, file.name).then(() => undefined),
+        );
+    }
     const full = series.fulls.at(-1);
     const isNewest = series === all.at(-1);
     if (full === undefined) {
@@ -54,7 +71,15 @@ export async function verifyBackup(disk: Disk, cluster?: SourceCluster): Promise
     await report.check(full, describeEnd(disk, files, series, end, report.problems.length === problemsBefore));
     if (!isNewest) continue;
     await report.check(full, describeRollback(disk, all, end));
-    if (cluster !== undefined) await report.check(full, compareWithCluster(disk, files, end, cluster));
+    if (cluster === undefined) continue;
+    const problemCount = report.problems.length;
+    await report.check(full, compareWithCluster(disk, files, end, cluster));
+    // TTLs and users of another history cannot be compared.
+    if (report.problems.length > problemCount) continue;
+    await withState(disk, files, async (state) => {
+      await report.check(full, compareTtls(state, cluster));
+      await report.check(full, compareAccess(disk, series, state, cluster));
+    }).catch((error: unknown) => report.check(full, Promise.reject(error)));
   }
   return { notes: report.notes, problems: report.problems };
 }
@@ -64,14 +89,14 @@ class Report {
   readonly problems: BackupProblem[] = [];
 
   /** Adds the note that `check` resolves to, or the BackupError that it rejects with. */
-  async check(file: BackupFile, check: Promise<string | undefined>): Promise<void> {
+  async check(file: Pick<BackupFile, 'name'>, check: Promise<string | undefined>): Promise<void> {
     const outcome = await orBackupError(check);
     if (outcome instanceof BackupError) this.addProblem(file, outcome.message);
     else if (outcome !== undefined) this.notes.push(outcome);
   }
 
   /** Several checks can run into the same corrupt file, which is reported once. */
-  addProblem({ name }: BackupFile, message: string): void {
+  addProblem({ name }: Pick<BackupFile, 'name'>, message: string): void {
     const reason = message.startsWith(`${name} `) ? message.slice(name.length + 1) : message;
     const isKnown = this.problems.some(
       (problem) => `${problem.file} ${problem.reason}` === message || problem.reason === message,
@@ -171,8 +196,44 @@ async function compareWithCluster(
   return `the running cluster is the same at revision ${revision}; keys: ${keyCount}`;
 }
 
-function assertSame({ count, examples }: StateDiff, reason: string): void {
-  if (count === 0) return;
-  const names = examples.map((key) => JSON.stringify(Buffer.from(key, 'latin1').toString())).join(', ');
-  throw new BackupError(`${reason}; keys that differ: ${count}${names === '' ? '' : `, such as ${names}`}`);
+/** A lease that has ended since cannot be compared. */
+async function compareTtls(state: StateAt, cluster: SourceCluster): Promise<string> {
+  const ids = new Set<LeaseId>();
+  for await (const keys of state.leasedKeys()) for (const { lease } of keys) ids.add(lease);
+  const ttls = await fetchLeaseTtls(cluster, [...ids]);
+  const wrong = new Set([...ttls].filter(([id, ttl]) => state.leases.ttlOf(id) !== ttl).map(([id]) => id));
+  if (wrong.size === 0) return `the running cluster has the same TTLs; leases: ${ttls.size}`;
+  const group = new KeyGroup();
+  for await (const keys of state.leasedKeys()) for (const { key, lease } of keys) if (wrong.has(lease)) group.add(key);
+  throw new BackupError(
+    `keys whose TTL is missing or differs from the cluster's: ${keysText(group)}; ` +
+      'take a full backup with `kvctl backup run --once --full-every 1s`',
+  );
+}
+
+/** Compares versions, because the cluster does not return password hashes. */
+async function compareAccess(disk: Disk, series: Series, { full }: StateAt, cluster: SourceCluster): Promise<string> {
+  const current = await fetchAccessVersion(cluster);
+  if (current === undefined) return 'users and roles were not compared, because the server has no AuthStatus';
+  const newest = { series, revision: Number.POSITIVE_INFINITY, timeMs: Number.POSITIVE_INFINITY };
+  for (let waitedMs = 0; ; waitedMs += accessRetryMs) {
+    const { state } = await selectAccess(disk, newest, full);
+    const version = accessVersionOf(state);
+    const setting = `authentication is ${isAuthEnabled(state) ? 'enabled' : 'disabled'}`;
+    // On a cluster whose users keep changing, the recorder may skip the version that was read.
+    if (version >= current.version && version <= (await fetchAccessVersion(cluster))!.version) {
+      return `the running cluster has the same users and roles; ${setting}`;
+    }
+    if (waitedMs >= accessWaitMs) {
+      throw new BackupError(
+        `users, roles or authentication differ from the cluster's; in the backup, ${setting}. ` +
+          'Check that `kvctl backup run` is running, or run it again',
+      );
+    }
+    await sleep(cluster.clock, accessRetryMs);
+  }
+}
+
+function assertSame(diff: StateDiff, reason: string): void {
+  if (diff.count > 0) throw new BackupError(`${reason}; keys that differ: ${keysText(diff)}`);
 }

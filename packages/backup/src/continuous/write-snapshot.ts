@@ -1,18 +1,19 @@
 /**
  * Writes a state as a snapshot file (`backup export`, `backup restore`) that kvctl and etcd's tools
- * can restore. Each key has one version and no history. Users, roles and leases, which watch events
- * do not carry, come from the full backup. A lease granted later is added if a key uses it.
+ * can restore. Each key has one version and no history. It has the leases of the full backup, and
+ * those granted later that a key uses.
  */
 import type { DiskFile, LeaseId } from '@quorate/base';
 import { compactionMarks, encodeMark, rowKey } from '@quorate/mvcc';
 import { LeaseRecord, readKeyValueLease } from '@quorate/proto';
 import { type BoltRow, PagePacker, SnapshotWriter } from '@quorate/snapshot';
+import { accessBuckets, accessRows } from './access-state.ts';
 import { bucketNames, type FullBackup } from './full-backup.ts';
 import type { StateAt } from './state-at.ts';
 
 /**
- * TTL in seconds for a lease that was gone before its TTL could be fetched. Its keys were about to
- * be deleted, so they expire soon after a restore unless a client renews the lease.
+ * TTL in seconds for a lease that was gone before its TTL could be fetched. A restore warns about its
+ * keys, which expire soon unless a client renews the lease.
  */
 export const unknownLeaseTtl = 60;
 
@@ -49,8 +50,8 @@ export async function* snapshotPieces(state: StateAt): AsyncGenerator<Buffer, vo
 
 /** Yields after each batch, so that the caller can drain the output of `target`. */
 async function* exportRows(state: StateAt, target: RowTarget): AsyncGenerator<void, void, undefined> {
-  const { full } = state;
-  const names = new Set([...full.buckets, ...Object.values(bucketNames)]);
+  const { full, access } = state;
+  const names = new Set([...full.buckets, ...Object.values(bucketNames), ...(access ? accessBuckets : [])]);
   const leases = await leaseRows(full);
   for (const name of [...names].sort()) {
     target.beginBucket(name);
@@ -67,6 +68,8 @@ async function* exportRows(state: StateAt, target: RowTarget): AsyncGenerator<vo
       addInOrder(target, leases);
     } else if (name === bucketNames.meta) {
       addInOrder(target, await metaRows(state));
+    } else if (access !== undefined && accessBuckets.includes(name)) {
+      addInOrder(target, accessRows(access, name));
     } else {
       for await (const rows of full.rows(name)) {
         for (const { key, value } of rows) target.add(key, value);
@@ -82,11 +85,10 @@ async function leaseRows(full: FullBackup): Promise<Rows> {
   return copyOf(full.rows(bucketNames.leases));
 }
 
-function addLease(leases: Rows, id: LeaseId, { leaseTtls }: StateAt): void {
-  if (id === 0n) return;
-  const key = uint64(id).toString('latin1');
-  if (leases.has(key)) return;
-  leases.set(key, LeaseRecord.encode(LeaseRecord.create({ id, ttl: leaseTtls.get(id) ?? unknownLeaseTtl })));
+function addLease(rows: Rows, id: LeaseId, { leases }: StateAt): void {
+  if (id === 0n || leases.isInFull(id)) return;
+  const record = LeaseRecord.create({ id, ttl: leases.ttlOf(id) ?? unknownLeaseTtl });
+  rows.set(uint64(id).toString('latin1'), LeaseRecord.encode(record));
 }
 
 /**

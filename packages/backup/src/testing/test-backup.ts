@@ -2,6 +2,7 @@
 import { type Disk, MemoryDisk, type Random } from '@quorate/base';
 import { type ManualClock, settled } from '@quorate/base/testing';
 import { KeyValue, LeaseRecord } from '@quorate/proto';
+import { accessStateOf, isAuthEnabled } from '../continuous/access-state.ts';
 import { changePayload, frameHeaderBytes, putOf } from '../continuous/change-format.ts';
 import { FullBackup } from '../continuous/full-backup.ts';
 import { record } from '../continuous/recorder.ts';
@@ -19,6 +20,7 @@ export interface Restored extends Omit<SelectedState, 'state'> {
   /** TTL in seconds by lease ID. */
   readonly leases: ReadonlyMap<bigint, number>;
   readonly users: ReadonlyMap<string, string>;
+  readonly isAuthEnabled: boolean;
 }
 
 export class TestBackup {
@@ -147,8 +149,9 @@ export async function restoredFrom(disk: Disk, selector?: StateSelector): Promis
   for await (const rows of full.rows('authUsers')) {
     for (const { key, value } of rows) users.set(key, value.toString());
   }
+  const access = { users, isAuthEnabled: isAuthEnabled(await accessStateOf(full)) };
   const revision = await full.revision();
   await full.close();
   await disk.remove(name);
-  return { ...selected, revision, kvs: kvs.sort((a, b) => Buffer.compare(a.key, b.key)), leases, users };
+  return { ...selected, revision, kvs: kvs.sort((a, b) => Buffer.compare(a.key, b.key)), leases, ...access };
 }

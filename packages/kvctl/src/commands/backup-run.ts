@@ -26,9 +26,9 @@ export const runCommand: Command = command({
     }),
     once: booleanFlag({ help: 'exit after recording up to the current revision, for cron' }),
   },
-  more: `Changes reach the directory within a second. The files can be copied at any time. After an interruption, it continues where it
-stopped. If the cluster has compacted the next changes, or was wiped or restored, it starts a new series with a full backup. Needs the
-role root if authentication is enabled. Also works with etcd.
+  more: `Changes of keys reach the directory within a second, and those of users, roles and authentication within about 10 seconds. The
+files can be copied at any time. After an interruption, it continues where it stopped. If the cluster has compacted the next changes, or
+was wiped or restored, it starts a new series with a full backup. Needs the role root if authentication is enabled. Also works with etcd.
 
 Example:
   kvctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 backup run /backups/kvd
@@ -90,6 +90,15 @@ function printEvent(terminal: Terminal, event: RecorderEvent): void {
   } else if (event.kind === 'fullFailed') {
     const reason = fromText(errorText(event.error));
     terminal.err(`Warning: the full backup failed (${reason}); still recording changes, and retrying in a minute\n`);
+  } else if (event.kind === 'accessFailed') {
+    const reason = fromText(errorText(event.error));
+    terminal.err(
+      `Warning: changed users and roles were not recorded (${reason}); still recording keys, and retrying\n`,
+    );
+  } else if (event.kind === 'accessUnsupported') {
+    terminal.err(
+      'Warning: the server has no AuthStatus, which needs etcd 3.5; only full backups have users and roles\n',
+    );
   } else if (event.kind === 'stalled') {
     const since = new Date(event.sinceMs).toISOString();
     terminal.err(`Warning: no response from the cluster since ${since}; changes will be fetched when it responds\n`);
@@ -98,7 +107,9 @@ function printEvent(terminal: Terminal, event: RecorderEvent): void {
   }
 }
 
-function progressText(event: Exclude<RecorderEvent, { readonly kind: 'broken' | 'fullFailed' | 'stalled' }>): string {
+type Warning = 'broken' | 'fullFailed' | 'accessFailed' | 'accessUnsupported' | 'stalled';
+
+function progressText(event: Exclude<RecorderEvent, { readonly kind: Warning }>): string {
   switch (event.kind) {
     case 'begun':
       return `Recording every change after revision ${event.revision}`;
@@ -106,6 +117,8 @@ function progressText(event: Exclude<RecorderEvent, { readonly kind: 'broken' | 
       return `Continuing after revision ${event.revision}`;
     case 'full':
       return `Full backup at revision ${event.revision}, ${formatSize(event.sizeBytes)}`;
+    case 'access':
+      return `Users and roles recorded at revision ${event.revision}`;
     case 'removed':
       return `Old files deleted: ${event.names.length}`;
     case 'recovered':

@@ -13,7 +13,8 @@ export const verifyCommand: Command = command({
   summary: 'Restores a backup in memory, and verifies its checksums',
   flags: { running: booleanFlag({ help: 'also compare it with the running cluster' }) },
   more: `Reads every file, and checks that the changes after each full backup lead to the next one. With --running, compares the newest
-state with the cluster at --endpoints, at the same revision. Exits with code 1 if anything is corrupt, missing or different.
+keys with the cluster at --endpoints, at the same revision, and then the TTLs, users and roles.
+Exits with code 1 if anything is corrupt, missing or different.
 `,
   run: async ({ args, flags, line, terminal }) => {
     const path = directoryOf(args, 'verify');

@@ -1,6 +1,6 @@
 /** Reads a key range in pages. */
 import type { CallOptions, KeyValue, ValueSpace } from '@quorate/client';
-import { endOfPrefix } from '@quorate/client/internal';
+import { defaultPageKeys, endOfPrefix, pagesOf } from '@quorate/client/internal';
 
 export interface ScanRange {
   readonly prefix: string;
@@ -15,15 +15,11 @@ export interface ScanRange {
 /** Reads each page at the latest revision, so that a compaction cannot fail a slow scan. */
 export async function* scan(
   db: ValueSpace,
-  { prefix, after, end, pageSize = 1_000, keysOnly = false }: ScanRange,
+  { prefix, after, end, pageSize = defaultPageKeys, keysOnly = false }: ScanRange,
   call: CallOptions,
 ): AsyncGenerator<readonly KeyValue[], void, undefined> {
-  let from: Uint8Array = Buffer.from(after === undefined ? prefix : `${after}\0`);
-  const range = { end: end ?? endOfPrefix(Buffer.from(prefix)), limit: pageSize, keysOnly };
-  for (;;) {
-    const { kvs, more } = await db.kv.get(from, range, call);
-    if (kvs.length > 0) yield kvs;
-    if (!more) return;
-    from = Buffer.concat([kvs.at(-1)!.key, Buffer.alloc(1)]);
-  }
+  const key = Buffer.from(after === undefined ? prefix : `${after}\0`);
+  const span = { key, rangeEnd: end === undefined ? endOfPrefix(Buffer.from(prefix)) : Buffer.from(end) };
+  const paging = { span, revision: 0, readsLatest: true, pageKeys: pageSize, boundsBytes: !keysOnly, keysOnly };
+  for await (const { kvs } of pagesOf(db, paging, call)) if (kvs.length > 0) yield kvs;
 }

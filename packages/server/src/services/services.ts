@@ -120,7 +120,7 @@ function maintenanceMethods({ maintenance, downgrades, access }: MemberServices)
     downgrade: (request, _call, reply) => respond(reply, () => downgrades.downgrade(request)),
     defragment: (_request, _call, reply) => respond(reply, () => maintenance.defragment()),
     hash: (_request, call, reply) => respond(reply, () => maintenance.hash(call)),
-    snapshot: (_request, call, stream) => void maintenance.snapshot(call, stream),
+    snapshot: (request, call, stream) => void maintenance.snapshot(request, call, stream),
     hashKV: (request, call, reply) => respond(reply, () => maintenance.hashKv(request.revision, call)),
   });
 }

@@ -33,6 +33,8 @@ export interface ExportOptions {
   readonly storageVersion: string;
   /** The cluster ID, if the member runs in a fleet. A restore needs it to supersede that fleet. */
   readonly fleetId?: ClusterId | undefined;
+  /** Exports only users, roles and the authentication switch, for a continuous backup. */
+  readonly authOnly?: boolean | undefined;
 }
 
 export const fleetIdKey = 'fleetId';
@@ -48,7 +50,7 @@ export interface SizeTarget {
  * delayed.
  */
 export function* exportSteps(view: BackendView, options: ExportOptions, target: RowTarget): Generator<void> {
-  for (const exported of exportedBuckets) {
+  for (const exported of bucketsFor(options)) {
     target.beginBucket(exported.bucket.name);
     yield* bucketSteps(exported, view, options, (key, value) => target.add(key, value));
   }
@@ -59,12 +61,17 @@ export function* exportSteps(view: BackendView, options: ExportOptions, target: 
  */
 export function* exportSizes(view: BackendView, options: ExportOptions, target: SizeTarget): Generator<void> {
   const sizes = view.sizes?.();
-  for (const exported of exportedBuckets) {
+  for (const exported of bucketsFor(options)) {
     target.beginBucket(exported.bucket.name);
     if (exported.bucket !== buckets.key || sizes === undefined)
       yield* bucketSteps(exported, view, options, (key, value) => target.add(key, value.length));
     else yield* sizeSteps(sizes, options.clock, ({ key, sizeBytes }) => target.add(key, recordBytesOf(sizeBytes)));
   }
+}
+
+function bucketsFor({ authOnly }: ExportOptions): readonly ExportedBucket[] {
+  const authBuckets: readonly Bucket[] = [buckets.auth, buckets.authUsers, buckets.authRoles];
+  return authOnly ? exportedBuckets.filter(({ bucket }) => authBuckets.includes(bucket)) : exportedBuckets;
 }
 
 function* bucketSteps(

@@ -24,7 +24,7 @@ const blobBytesMax = 32 * 1024;
 export const unreadMsMax = 60_000;
 const unreadText = `etcdserver: the client read no snapshot data for ${unreadMsMax / 1_000} s`;
 
-export interface BackupOptions extends Pick<ExportOptions, 'fleetId'> {
+export interface BackupOptions extends Pick<ExportOptions, 'fleetId' | 'authOnly'> {
   readonly checksum: Checksum;
   /** The storage schema version reported in each message. */
   readonly storageVersion: string;
@@ -57,7 +57,7 @@ export async function sendBackup(
     backend = options.backend();
     if (!(await sendState(options, backend, flow))) return;
     stream.end();
-    options.unfinished.finished();
+    if (!options.authOnly) options.unfinished.finished();
   } catch (error) {
     const failure = isStillLive(options, backend) ? error : new KvError('stopped');
     const reason = failure instanceof Error ? failure.message : String(failure);

@@ -1,6 +1,7 @@
 /**
  * The continuous backup recorder, whose process crashes and host loses power. It keeps up with the
- * cluster, starts a new series only after a compaction, and restores recorded revisions exactly.
+ * cluster, starts a new series only after a compaction, and restores recorded revisions exactly,
+ * with their TTLs and the last users.
  */
 import {
   BackupError,
@@ -11,7 +12,7 @@ import {
   selectSeries,
   verifyBackup,
 } from '@quorate/backup';
-import { invariant, MemoryDisk } from '@quorate/base';
+import { invariant, type LeaseId, MemoryDisk } from '@quorate/base';
 import { Client, op } from '@quorate/client';
 import { KeyValue } from '@quorate/proto';
 import type { SimProcess } from '../../cluster/process.ts';
@@ -30,6 +31,11 @@ export class Backups extends ClientWorkload {
   readonly #syncCrashPercent = pick(this.random, [0, 15, 30, 30, 50, 50]);
   /** Frequent full backups let retention delete corrupt change files before the final check. */
   readonly #hasFrequentFulls = chance(this.random, 30);
+  /** The granted TTL of each lease. None ends during a simulation. */
+  readonly #ttls = new Map<LeaseId, number>();
+  /** The roles that were added, and are never deleted. */
+  readonly #roles: string[] = [];
+  protected override readonly endsLeases = false;
   #stop = new AbortController();
   #hasCaughtUp = false;
   /** The revision that the final, single run reported. */
@@ -58,6 +64,7 @@ export class Backups extends ClientWorkload {
       .map(({ file, reason }) => `${file} ${reason}`)
       .filter((problem) => !excuses.some((excuse) => problem.startsWith(excuse)));
     violations.push(...(await this.#compare(all.at(-1)!.number, this.#finalRevision!)));
+    violations.push(...(await this.#compareRoles(all.at(-1)!.number)));
     for (const series of all.filter(({ fulls }) => fulls.length > 0)) {
       const first = series.fulls[0]!.revision;
       const last = Math.max(first, await lastChangeOf(this.#disk, series, this.#excuseOf(series)));
@@ -70,14 +77,31 @@ export class Backups extends ClientWorkload {
 
   #supply(actor: Actor): void {
     this.repeat(actor, 'a write', () => this.#write(actor), 1_000);
+    this.repeat(actor, 'a new role', () => this.#addRole(actor), 8_000);
     this.context.cluster.spawn(this.#monitor(actor));
   }
 
   async #write(actor: Actor): Promise<void> {
+    const lease = chance(this.random, 30) ? await this.#grant(actor) : 0n;
     const success = ['a', 'b', 'c', 'd']
       .filter(() => chance(this.random, 40))
-      .map((key) => (chance(this.random, 25) ? op.delete(key) : op.put(key, this.newId(actor))));
+      .map((key) => (chance(this.random, 25) ? op.delete(key) : op.put(key, this.newId(actor), { lease })));
     await actor.space.kv.txn({ success: [...success, op.put('last', '')] }, { timeoutMs: 1_000 });
+  }
+
+  async #grant({ space }: Actor): Promise<LeaseId> {
+    const { id, ttl } = await space.lease.grant(1_000_000 + this.random.below(1_000), {}, { timeoutMs: 1_000 });
+    this.#ttls.set(id, ttl);
+    return id;
+  }
+
+  async #addRole(actor: Actor): Promise<void> {
+    const { db } = actor;
+    invariant(db instanceof Client, 'roles need a remote client');
+    const name = this.newId(actor);
+    await db.auth.roleAdd(name, { timeoutMs: 1_000, retry: 'never' });
+    // The final run of the recorder may already have started.
+    if (this.phase !== 'stopped') this.#roles.push(name);
   }
 
   /** Runs the recorder, and restarts it like a service manager. */
@@ -167,7 +191,20 @@ export class Backups extends ClientWorkload {
     const restored = await restoredKeys(this.#disk, series, revision);
     this.context.tally('restored revisions');
     const isTrue = restored === trueKeys(this.context.cluster.truth, revision);
-    return isTrue ? [] : [`series ${series} restores a wrong revision ${revision}`];
+    if (!isTrue) return [`series ${series} restores a wrong revision ${revision}`];
+    const { state } = await openState(this.#disk, { series, revision });
+    await state.close();
+    return this.context.cluster.truth
+      .recordsAt(revision, this.history.prefix)
+      .filter(({ lease }) => lease !== 0n && state.leases.ttlOf(lease) !== this.#ttls.get(lease))
+      .map(({ key }) => `series ${series} restores a wrong TTL for ${key} at revision ${revision}`);
+  }
+
+  async #compareRoles(series: number): Promise<string[]> {
+    const { state } = await openState(this.#disk, { series, revision: this.#finalRevision! });
+    await state.close();
+    const missing = this.#roles.filter((name) => !state.access!.has(`authRoles/${name}`));
+    return missing.map((name) => `series ${series} restores no role ${name}`);
   }
 }
 
