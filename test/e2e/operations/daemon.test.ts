@@ -268,7 +268,10 @@ describe('a running kvd', () => {
     rmSync(dataDir, { recursive: true });
     const member = ['--initial-cluster', `default=${peerUrl}`, '--initial-advertise-peer-urls', peerUrl];
     await kvctl('snapshot', 'restore', file, '--data-dir', dataDir, ...member);
-    const walFiles = () => readdirSync(walDir).map((name) => readFileSync(join(walDir, name)));
+    const walFiles = () =>
+      readdirSync(walDir)
+        .filter((name) => name.endsWith('.wal'))
+        .map((name) => readFileSync(join(walDir, name)));
     const before = Buffer.concat(walFiles());
     expect(await run(args)).toMatchObject({ code: 1, stderr: expect.stringContaining('--wal-dir has another one') });
     // Without the restored WAL in the data directory, only the store's index shows it.

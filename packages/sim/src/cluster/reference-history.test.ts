@@ -141,6 +141,15 @@ describe('a broken history is rejected', () => {
 });
 
 describe('the reference history', () => {
+  test('skips the revisions of a bump, and rejects one that is too small', () => {
+    const truth = Object.assign(sampleHistory(), { isForced: true });
+    expect(() => truth.started('m1', 1_000)).toThrow('was bumped from 5 only to 1000');
+    truth.started('m1', 2e9);
+    truth.record('m1', 2e9 + 1, [put('c', '9', 2e9 + 1)], 60);
+    expect([...truth.revisions(4, truth.lastRevision)]).toEqual([4, 5, 2e9, 2e9 + 1]);
+    expect([...truth.revisions(6, truth.lastRevision)]).toEqual([2e9, 2e9 + 1]);
+  });
+
   test('rejects a revision gap, a divergent replay and a duplicate value', () => {
     const truth = sampleHistory();
     expect(() => truth.record('m2', 7, [put('c', '9', 7)], 60)).toThrow(/after 5/);

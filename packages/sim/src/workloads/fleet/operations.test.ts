@@ -128,3 +128,7 @@ test('a quorum with corrupt stores rebuilds them in place', async () => {
   }
   expect(timeline).toContain('rebuilding it from the log');
 });
+
+test('revisions keep rising across repeated restores of one backup', async () => {
+  expect(await violationOf(1, () => {}, 'repeated restores of a backup')).toBe('');
+});
