@@ -181,8 +181,15 @@ describe('the command line', () => {
   });
 
   test.each([false, true])('txn accepts trailing comments; the input stays open: %s', async (endless) => {
-    const { requests } = await cluster().run('txn', { stdin: '\nput k v # why\n\n\n \r\n# done\n', endless });
+    const line = endless ? 'txn --interactive' : 'txn';
+    const { requests } = await cluster().run(line, { stdin: '\nput k v # why\n\n\n \r\n# done\n', endless });
     expect(String(TxnRequest.decode(requests[0]!.request).success[0]!.requestPut!.value)).toBe('v');
+  });
+
+  test('txn sends nothing while a pipe may deliver more input', async () => {
+    const { code, stderr, requests } = await cluster().run('txn', { stdin: '\nput k v\n\n\n', endless: true });
+    expect([code, requests]).toEqual([3, []]);
+    expect(stderr).toContain('Close standard input after the transaction, or pass --interactive');
   });
 
   test('explains how to recover from a full store, and ends with the error of etcdctl', async () => {
