@@ -69,14 +69,23 @@ test.each(['', '{"program":"library","tun', 'null', '{}', '{"program":"kvd","tun
   },
 );
 
-test("records kvd's flags, and its defaults once they are removed", async () => {
+test("records kvd's limits but not its retention, and its defaults once the flags are removed", async () => {
   const disk = new MemoryDisk();
   const flags = { autoCompaction: { mode: 'revision', revisions: 5 }, quotaBackendBytes: 8e9 } as const;
   await recordKvdTuning(disk, kvd(flags));
-  expect(await readTuningFile(disk)).toEqual({ program: 'kvd', tuning: flags });
+  expect(await readTuningFile(disk)).toEqual({ program: 'kvd', tuning: { ...flags, autoCompaction: false } });
   await recordKvdTuning(disk, kvd({}));
   expect(await readTuningFile(disk)).toEqual({ program: 'kvd', tuning: { autoCompaction: false } });
 });
+
+test.each([true, false, { mode: 'revision', revisions: 5 }])(
+  'kvd forgets the retention %j of the library only if it is the default',
+  async (autoCompaction) => {
+    const disk = await diskWith({ program: 'library', tuning: { autoCompaction } });
+    await recordKvdTuning(disk, kvd({ autoCompaction: { mode: 'periodic', periodMs: 1_000 } }));
+    expect((await readTuningFile(disk))?.tuning).toEqual(autoCompaction === true ? {} : { autoCompaction });
+  },
+);
 
 test("does not record kvd's defaults in a directory of the library", async () => {
   const disk = await diskWith({ program: 'library', tuning: { quotaBackendBytes: 8e9 } });

@@ -6,7 +6,8 @@
  * - Only the holder of the directory's lock reads or writes the file.
  * - It is written only after a member has started, so a failed startup leaves it unchanged.
  * - It is replaced atomically: after a crash or a failed write, it has the old or the new settings.
- * - A setting that the library was given stays until a program is given another value for it.
+ * - A setting that the library was given stays until a program is given another value for it,
+ *   except that kvd removes the default retention.
  */
 import { CorruptionError, type Disk, StorageError } from '@quorate/base';
 import { type MemberConfig, memberDefaults } from '@quorate/server';
@@ -60,16 +61,19 @@ export async function updateTuningFile(
 }
 
 /**
- * Records the settings of kvd, which itself follows only its flags, as etcd does. In a directory of
- * the library, it records only those that differ from its defaults: an inspection or a recovery
- * must not turn off the application's compaction.
+ * Records the limits of kvd, which itself follows only its flags, as etcd does. Its retention is not
+ * recorded, because `open` would also compact a nearly full store, which kvd does not.
+ *
+ * In a directory of the library, it keeps the application's settings, so that an inspection does not
+ * turn off compaction. It forgets only the default retention, which the history may now outgrow.
  */
 export async function recordKvdTuning(disk: Disk, config: MemberConfig): Promise<void> {
   const stored = await readTuningFile(disk);
   const base: TuningRecord =
     stored?.program === 'library' ? stored : { program: 'kvd', tuning: { autoCompaction: false } };
-  const given = rememberedNames.filter((name) => config[name] !== memberDefaults[name]);
+  const given = limitNames.filter((name) => config[name] !== memberDefaults[name]);
   const tuning = { ...base.tuning, ...Object.fromEntries(given.map((name) => [name, config[name]])) };
+  if (tuning['autoCompaction'] === true) delete tuning['autoCompaction'];
   await updateTuningFile(disk, stored, { ...base, tuning });
 }
 

@@ -3,9 +3,10 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CorruptionError, StorageError, silentLogger } from '@quorate/base';
+import { NodeDisk } from '@quorate/runtime';
 import type { MemberConfig } from '@quorate/server';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { type DurableOptions, op, open, type Quorate, type Tuning } from './index.ts';
+import { type DurableOptions, op, open, type Quorate, TestClock, type Tuning } from './index.ts';
 import { nodePlatform } from './node-platform.ts';
 import { openOn } from './open.ts';
 import { sourcePlatform } from './testing/source-thread.ts';
@@ -35,6 +36,7 @@ function writeThree(db: Quorate): Promise<unknown> {
 
 test('keeps the settings that are omitted, replaces those that are given, and returns to the defaults', async () => {
   const dataDir = newDirectory();
+  await configOf(dataDir);
   const defaults = await configOf(dataDir);
   await configOf(dataDir, { ...service, snapshotCount: 7 });
   expect(await configOf(dataDir)).toMatchObject({ ...serviceConfig, snapshotCount: 10_000 });
@@ -61,6 +63,60 @@ test('rejects and releases the directory if it cannot store the settings', async
   expect(await configOf(dataDir)).toMatchObject(serviceConfig);
 });
 
+test('opens with the given settings on a disk that is too full to store them', async () => {
+  const dataDir = newDirectory();
+  await configOf(dataDir, service);
+  const { create } = NodeDisk.prototype;
+  const spy = vi.spyOn(NodeDisk.prototype, 'create').mockImplementation(function (this: NodeDisk, name, ...more) {
+    const full = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+    return name === 'tuning.next' ? Promise.reject(full) : create.call(this, name, ...more);
+  });
+  onTestFinished(() => spy.mockRestore());
+  const warn = vi.fn();
+  const config = await configOf(dataDir, { maxTxnOps: 9 }, { logger: { ...silentLogger, warn } });
+  expect(config).toMatchObject({ ...serviceConfig, maxTxnOps: 9 });
+  expect(warn.mock.calls.filter(([message]) => message.includes('cannot remember its tuning'))).toHaveLength(1);
+});
+
+test('a directory that remembers no retention keeps the history that exceeds the default', async () => {
+  const dataDir = newDirectory();
+  // The default retention limits history to 25% of the quota.
+  const tuning = { quotaBackendBytes: 4_000_000 };
+  await using first = await open({ dataDir, tuning: { ...tuning, autoCompaction: false } });
+  const { revision } = (await first.kv.put('key', 'first')).header!;
+  for (let i = 0; i < 4; i++) await first.text.put('key', 'x'.repeat(400_000));
+  await first.close();
+  rmSync(join(dataDir, 'tuning'));
+
+  const warn = vi.fn();
+  const hasHistoryAfterOpen = async (given: Tuning): Promise<boolean> => {
+    const clock = new TestClock();
+    await using db = await openOn(
+      { ...nodePlatform, clock },
+      { dataDir, tuning: given, logger: { ...silentLogger, warn } },
+    );
+    // Each write waits for the compaction that the preceding ticks have proposed.
+    for (let i = 0; i < 5; i++) {
+      await clock.advance(200);
+      await db.text.put('other', '');
+    }
+    return await db.kv.get('key', { revision }).then(
+      () => true,
+      () => false,
+    );
+  };
+  expect(await hasHistoryAfterOpen(tuning)).toBe(true);
+  expect(await hasHistoryAfterOpen({})).toBe(true);
+  expect(await hasHistoryAfterOpen({ autoCompaction: true })).toBe(false);
+  expect(warn.mock.calls.filter(([message]) => message.includes('more history than'))).toHaveLength(2);
+});
+
+test('a directory whose history fits the default retention remembers it', async () => {
+  const dataDir = newDirectory();
+  await configOf(dataDir);
+  expect(await configOf(dataDir)).toMatchObject({ keepsFoundHistory: false, autoCompaction: { versionsMax: 50_000 } });
+});
+
 test('rejects an invalid remembered value, and opens once the file is deleted', async () => {
   const dataDir = newDirectory();
   await configOf(dataDir, service);
@@ -82,7 +138,7 @@ test("keeps kvd's history, and warns until it is given a setting", async () => {
   expect(await configOf(dataDir, {}, { logger })).toMatchObject({ autoCompaction: undefined });
   await configOf(dataDir, { autoCompaction: false }, { logger });
   await configOf(dataDir, {}, { logger });
-  expect(warn.mock.calls.filter(([message]) => message.includes('as it did under kvd'))).toHaveLength(1);
+  expect(warn.mock.calls.filter(([message]) => message.includes('because kvd has used it'))).toHaveLength(1);
   expect(readFileSync(file, 'utf8')).toBe('{"program":"library","tuning":{"autoCompaction":false,"future":1}}\n');
 });
 
