@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SeededRandom } from '@quorate/base';
-import { Client, KvError } from '@quorate/client';
+import { Client, KvError } from 'quorate/client';
 import { afterEach, expect, test } from 'vitest';
 import { kvctl } from '../support/backup/backup-scenario.ts';
 import { runKvctlHere } from '../support/cli/kvctl.ts';

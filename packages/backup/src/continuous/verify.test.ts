@@ -1,4 +1,5 @@
-import type { KeyValue } from '@quorate/proto';
+import { RpcError } from '@quorate/client';
+import { type KeyValue, Status } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { replaceChange, TestBackup } from '../testing/test-backup.ts';
 import { listSeries } from './catalog.ts';
@@ -101,4 +102,20 @@ test('reports other users, unless a running recorder is about to record them', a
   cluster.authStatus.enabled = true;
   expect(await problems()).toEqual([]);
   await backup.stop();
+});
+
+test('compares values that do not fit in one response', async () => {
+  const backup = new TestBackup();
+  backup.cluster.write(Array.from({ length: 20 }, (_, i) => ({ key: `k${i}`, value: 'large' })));
+  await backup.once();
+  const cluster = backup.cluster.connect();
+  const { get } = cluster.kv;
+  cluster.kv.get = async (...args) => {
+    const page = await get(...args);
+    if (page.kvs.length <= 4) return page;
+    throw new RpcError({ status: Status.RESOURCE_EXHAUSTED, details: 'too large', endpoint: 'a:1', sent: true });
+  };
+  expect((await verifyBackup(backup.disk, cluster)).notes).toContain(
+    'the running cluster is the same at revision 2; keys: 20',
+  );
 });

@@ -2,11 +2,13 @@ import { KvError, Status } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { RpcError } from '../common/errors.ts';
+import { spanOf } from '../kv/key-span.ts';
 import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { boundedPageHeader } from '../transport/page-size.ts';
 import { atomically } from '../values/atomically.ts';
 import { Mirror } from './mirror.ts';
+import { pagesOf } from './pages.ts';
 
 const etcdText = 'etcdserver: mvcc: required revision has been compacted';
 
@@ -260,4 +262,18 @@ test.for([
   expect(checks.slice(0, -1).map(([, options]) => [options!.limit, options!.keysOnly])).toEqual(
     Array.from({ length: requests }, () => [2, true]),
   );
+});
+
+test('with readsLatest, each page has the current keys, whatever was compacted', async () => {
+  const { client, rewriteAndCompact } = setUp(['k/1', 'k/2']);
+  const values: string[] = [];
+  for await (const { kvs } of pagesOf(
+    client,
+    { span: spanOf('k/'), revision: 0, readsLatest: true, pageKeys: 1 },
+    {},
+  )) {
+    values.push(`${kvs[0]!.value}`);
+    rewriteAndCompact();
+  }
+  expect(values).toEqual(['1', '2']);
 });

@@ -279,3 +279,13 @@ test('propagates other errors while the store is still live', async () => {
   );
   expect(caller.failure).toEqual(new FatalError('broken'));
 });
+
+test('an auth-only backup has the users, and no keys', async () => {
+  const backend = await filled(700);
+  backend.put(buckets.authUsers, 'alice', Buffer.from('a'));
+  await backend.commit().done;
+  const caller = new Caller();
+  await sendBackup({ ...optionsOf(() => backend), authOnly: true }, caller.call, caller.stream);
+  const content = caller.file.subarray(0, -32);
+  expect([await rowsIn(content, 'authUsers'), await rowsIn(content, 'key')]).toEqual(['alice=61\n', '']);
+});
