@@ -12,7 +12,7 @@ import { isatty } from 'node:tty';
 import { FatalError, type Logger, ownVersion, StorageError } from '@quorate/base';
 import { HostNames, ListenError } from '@quorate/rpc';
 import { TlsError } from '@quorate/rpc/tls';
-import { armCrashPoints, CrashPointError, die, killSelf, nodeClock } from '@quorate/runtime';
+import { armCrashPoints, CrashPointError, die, killSelf, nodeClock, unshareStderr } from '@quorate/runtime';
 import { etcdVersion, StartError } from '@quorate/server';
 import { bannerText } from './banner.ts';
 import { daemonConfigOf, logConfigOf } from './config.ts';
@@ -72,6 +72,7 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
   };
   const onRejected = (error: Error): void => void exitWithError('member cannot continue', error);
   try {
+    await unshareStderr();
     daemon = makeDaemon(flags, environment, { logger, onRejected, onFatal });
     stopOnSignals(daemon, logger);
     await daemon.start();
