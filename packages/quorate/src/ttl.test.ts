@@ -2,13 +2,14 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { silentLogger } from '@quorate/base';
+import { type Clock, Deferred, silentLogger, sleep } from '@quorate/base';
 import { nodeClock } from '@quorate/runtime';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { nodePlatform } from './node-platform.ts';
 import { openOn } from './open.ts';
 import type { DurableOptions } from './options.ts';
 import type { Quorate } from './quorate.ts';
+import type { Platform } from './replicas/platform.ts';
 import { sourcePlatform } from './testing/source-thread.ts';
 
 const hourMs = 3_600_000;
@@ -22,9 +23,9 @@ function setUp(behindMs = 10 * hourMs) {
   onTestFinished(() => wall.mockRestore());
   const warnings: string[] = [];
   const logger = { ...silentLogger, warn: (message: string) => void warnings.push(message), with: () => logger };
-  const start = async (options: Partial<DurableOptions> = {}): Promise<Quorate> => {
+  const start = async (options: Partial<DurableOptions> = {}, overrides: Partial<Platform> = {}): Promise<Quorate> => {
     const platform = options.thread === true ? await sourcePlatform(directory) : nodePlatform;
-    const db = await openOn(platform, { dataDir: join(directory, 'data'), logger, ...options });
+    const db = await openOn({ ...platform, ...overrides }, { dataDir: join(directory, 'data'), logger, ...options });
     onTestFinished(() => db.close());
     return db;
   };
@@ -61,6 +62,44 @@ test('an overdue key is gone at the first read after the takeover of a shared di
   clock.behindMs = 0;
 
   expect(await keysOf(other)).toEqual(['day', 'held']);
+});
+
+/** Returns a clock for one `open` whose timeout is a matter of hours, and a promise for when that is paused. */
+function timeoutClock(): { clock: Clock; paused: Promise<void> } {
+  const paused = new Deferred<void>();
+  const clock: Clock = {
+    nowMs: () => nodeClock.nowMs(),
+    wallMs: () => nodeClock.wallMs(),
+    soon: (callback) => nodeClock.soon(callback),
+    after: (delayMs, ...rest) =>
+      delayMs > hourMs ? { cancel: () => paused.resolve() } : nodeClock.after(delayMs, ...rest),
+  };
+  return { clock, paused: paused.promise };
+}
+
+test('the timeout of open is paused until overdue keys are deleted, also in a process that is not the owner', async () => {
+  const { clock, start, warnings } = setUp();
+  const earlier = await start();
+  await write(earlier);
+  await earlier.close();
+  clock.behindMs = 0;
+  const timeouts = [timeoutClock(), timeoutClock()];
+  // The backlog shrinks, but lasts until both timeouts are paused.
+  let backlog = Number.MAX_SAFE_INTEGER;
+  let arePaused = false;
+  const onMemberStarted: Platform['onMemberStarted'] = ({ leases }) => {
+    const query = leases.overdueCount.bind(leases);
+    leases.overdueCount = () => (arePaused ? query() : sleep(nodeClock, 5).then(() => backlog--));
+  };
+
+  const opening = timeouts.map(({ clock }) =>
+    start({ shared: true, timeoutMs: 2 * hourMs }, { clock, onMemberStarted }),
+  );
+  await Promise.all(timeouts.map(({ paused }) => paused));
+  arePaused = true;
+
+  for (const db of await Promise.all(opening)) expect(await keysOf(db)).toEqual(['day', 'held']);
+  expect(warnings).toEqual([]);
 });
 
 test('a clock that is years off deletes nothing, and causes a warning', async () => {

@@ -114,8 +114,8 @@ export const leases: readonly Bug[] = [
     fault: 'A member that starts after downtime serves keys whose TTL has passed.',
     file: 'packages/server/src/member.ts',
     test: 'packages/quorate/src/ttl.test.ts',
-    from: 'await this.#awaitOverdue();',
-    to: 'void this.#awaitOverdue();',
+    from: 'await this.#awaitOverdue(onOverdue);',
+    to: 'void this.#awaitOverdue(onOverdue);',
   },
   {
     id: 'checkpoint-not-stored',

@@ -19,7 +19,7 @@ export async function startShared(
   context: Omit<ReplicaContext, 'storage'>,
   start: (context: ReplicaContext) => Promise<Replica>,
 ): Promise<SharedReplica> {
-  const { platform, logs, stop, broken, onFatal } = context;
+  const { platform, logs, stop, broken, onFatal, onWait } = context;
   const { logger, notices } = logs;
   const settings = settingsOf(options);
   const directory = await platform.shareStorage(
@@ -27,7 +27,7 @@ export async function startShared(
     logs,
     (storage) => (stop, isLeaving, isTakeover) => start({ ...context, storage, stop, isLeaving, isTakeover }),
   );
-  const reporting = { logger, notices, broken, onFatal };
+  const reporting = { logger, notices, broken, onFatal, onWait };
   const comparison = { settings, requiredSettings, secretSettings };
   return SharedReplica.start({ ...reporting, ...comparison, clock: platform.clock, directory }, stop);
 }
@@ -47,7 +47,13 @@ export function startOwner(
     isLeaving,
     watchLoop: () => (options.thread === true ? undefined : platform.watchOwnerLoop?.(logs.notices)),
     listen: (methods) => storage.listen!(methods, logs),
-    startReplica: (isLeavingNow) => start({ ...context, isLeaving: isLeavingNow }),
+    startReplica: (isLeavingNow, tellOthers) => {
+      const onWait: ReplicaContext['onWait'] = (obstacle) => {
+        context.onWait(obstacle);
+        tellOthers(obstacle);
+      };
+      return start({ ...context, isLeaving: isLeavingNow, onWait });
+    },
   });
 }
 

@@ -4,17 +4,14 @@ import { KvError } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { overdueRevoked } from './overdue-wait.ts';
 
-const never = Number.POSITIVE_INFINITY;
-
 /** The leader responds after a second. Both counts are functions of the elapsed seconds. */
-test.for<[string, (second: number) => number | 'timeout', (second: number) => number, number, [boolean, number]]>([
-  ['skips the wait without deadlines', () => 9, () => 0, never, [true, 0]],
-  ['does not wait for a leader that knows no deadlines', () => 0, () => 9, never, [true, 1]],
-  ['waits for a backlog as long as it shrinks', (second) => 60 - second, () => 99, never, [true, 60]],
-  ['counts local progress while requests fail', () => 'timeout', (second) => 21 - second, never, [true, 21]],
-  ['gives up without progress', () => 9, () => 9, never, [false, 8]],
-  ['gives up before the startup times out', (second) => 60 - second, () => 99, 5_000, [false, 5]],
-])('%s', async ([, overdueAt, localAt, untilMs, expected]) => {
+test.for<[string, (second: number) => number | 'timeout', (second: number) => number, [boolean, number]]>([
+  ['skips the wait without deadlines', () => 9, () => 0, [true, 0]],
+  ['does not wait for a leader that knows no deadlines', () => 0, () => 9, [true, 1]],
+  ['waits for a backlog as long as it shrinks', (second) => 60 - second, () => 99, [true, 60]],
+  ['counts local progress while requests fail', () => 'timeout', (second) => 21 - second, [true, 21]],
+  ['gives up without progress', () => 9, () => 9, [false, 8]],
+])('%s', async ([, overdueAt, localAt, expected]) => {
   const clock = new ManualClock(0);
   const second = (): number => Math.floor(clock.nowMs() / 1_000);
   const waiting = overdueRevoked({
@@ -29,7 +26,6 @@ test.for<[string, (second: number) => number | 'timeout', (second: number) => nu
     },
     stopping: () => false,
     stallMs: 7_000,
-    untilMs,
   });
   expect([await clock.settle(waiting), second()]).toEqual(expected);
 });

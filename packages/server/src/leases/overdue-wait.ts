@@ -17,23 +17,18 @@ export interface OverdueWaitOptions {
   readonly stopping: () => boolean;
   /** How long to wait without progress, as on a full disk. */
   readonly stallMs: number;
-  /** Clock time at which the wait ends despite progress. */
-  readonly untilMs: number;
 }
 
-/** Time for a few revocations, which is available even after `untilMs`. */
-const waitMsMin = 250;
 const retryDelayMs = 50;
 
 /** Resolves with false if overdue keys may remain. */
 export async function overdueRevoked(options: OverdueWaitOptions): Promise<boolean> {
   const { clock, deadlineCount, stopping, stallMs } = options;
-  const untilMs = Math.max(options.untilMs, clock.nowMs() + waitMsMin);
   // A request can time out while a large backlog is applied, so the local count shows progress too.
   const fewest = { overdue: Number.POSITIVE_INFINITY, local: Number.POSITIVE_INFINITY };
   let progressMs = clock.nowMs();
   while (deadlineCount() !== 0 && !stopping()) {
-    const leftMs = Math.min(progressMs + stallMs, untilMs) - clock.nowMs();
+    const leftMs = progressMs + stallMs - clock.nowMs();
     if (leftMs <= 0) return false;
     const timeout = new Deferred<undefined>();
     const timer = clock.after(leftMs, () => timeout.resolve(undefined));

@@ -96,6 +96,7 @@ export class ThreadHost {
         onFatal: (error) => this.#fail(error),
         onWait: (obstacle) => {
           this.#obstacle = typeof obstacle === 'object' ? copyError(obstacle) : obstacle;
+          this.#publish(false);
         },
         applicationStallMs: () => (this.#unreadSinceMs === undefined ? 0 : clock.nowMs() - this.#unreadSinceMs),
       });
