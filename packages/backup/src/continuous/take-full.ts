@@ -85,7 +85,8 @@ async function downloadFrom<T>(
   const file = await disk.create(partName);
   let snapshot: FullBackup | undefined;
   try {
-    const call = { endpoint, signal, timeoutMs: Number.POSITIVE_INFINITY };
+    // A retry would skip the read, although the endpoint may then lead to another member.
+    const call = { endpoint, signal, timeoutMs: Number.POSITIVE_INFINITY, retry: 'never' } as const;
     const pieces = authOnly
       ? callerAccess.callerOf(cluster).serverStream(maintenanceService.methods.snapshot, { authOnly }, call)
       : cluster.maintenance.snapshot(call);
@@ -94,6 +95,9 @@ async function downloadFrom<T>(
     snapshot = await FullBackup.open(disk, partName);
     // A snapshot without keys does not show its revision.
     const revision = Math.max(await snapshot.revision(), authOnly ? revisionBefore : 0);
+    // A proxy can send the read and the download to different members. The series may lack the changes in between.
+    if (revision < revisionBefore)
+      throw new BackupError(`${endpoint} sent a stale snapshot, at revision ${revision} instead of ${revisionBefore}`);
     await confirm(revision);
     return await use({ snapshot, revision, timeMs, sizeBytes });
   } finally {
