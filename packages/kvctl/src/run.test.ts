@@ -591,13 +591,24 @@ describe('endpoints', () => {
       { id: 2n, ...second },
     ].map((one) => Member.create(one));
     const { code, stderr } = await cluster()
-      .respond(clusterService.methods.memberList, { members })
-      .respond(kv.range, { header: { ...header, memberId: 1n } }, 'http://a:1')
+      .respond(clusterService.methods.memberList, { header: { ...header, memberId: 1n }, members })
+      .respond(kv.range, { header }, 'http://a:1')
       .respond(alarm, {}, 'http://a:1')
       .reject(kv.range, Status.PERMISSION_DENIED, 'etcdserver: permission denied', 'http://b:1')
-      .respond(alarm, { header: { ...header, memberId: 2n } }, 'http://b:1')
+      .respond(alarm, {}, 'http://b:1')
+      .respond(clusterService.methods.memberList, { header: { ...header, memberId: 2n }, members }, 'http://b:1')
       .run('endpoint health --cluster');
     expect([code, /^Error: cannot check every voter: (.*)/m.exec(stderr)?.[1]]).toEqual([reason ? 1 : 0, reason]);
+  });
+
+  test('health --cluster identifies a member of etcd 3.4 that denies the read', async () => {
+    const members = [Member.create({ id: 1n, name: 'a', clientURLs: ['http://a:1'] })];
+    const { code, stderr } = await cluster()
+      .respond(clusterService.methods.memberList, { header: { ...header, memberId: 1n }, members })
+      .reject(kv.range, Status.PERMISSION_DENIED, 'etcdserver: permission denied')
+      .respond(alarm, {})
+      .run('endpoint health --cluster');
+    expect([code, stderr]).toEqual([0, '']);
   });
 
   test('defrag warns that --cluster does not apply to a data directory', async () => {
