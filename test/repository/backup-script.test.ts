@@ -16,7 +16,7 @@ const script = fileURLToPath(new URL('../../deploy/backup.sh', import.meta.url))
 const kvctl = `#!/bin/sh
   [ -z "$DOWN" ] || exit 1
   step() { [ "$1" != "$KILL_AT" ] || { kill -KILL $SCRIPT_PID $PPID; exit 1; }; [ "$1" != "$FAIL_AT" ] || exit 1; }
-  needs_space() { [ "$(find "$BACKUPS" -type f ! -name '.*' | wc -l)" -lt "\${COPIES:-100}" ] || { echo 'Error: ENOSPC' >&2; exit 1; }; }
+  needs_space() { [ "$(find "$BACKUPS" -type f ! -name '.*' | wc -l)" -lt "\${COPIES:-100}" ] || { echo "Error: \${FULL:-ENOSPC}" >&2; exit 1; }; }
   case "$1 $2" in
     'snapshot status') [ "$(cat "$3")" = intact ];;
     'snapshot save')
@@ -159,6 +159,11 @@ describe('backup.sh', needs('date'), () => {
     ])('deletes the expired snapshots among %j, and retries', (ages, status, kept) => {
       addSnapshots(ages);
       expect([backUp({ COPIES: '5' }).status, files()]).toEqual([status, kept]);
+    });
+
+    test.each(['EDQUOT', 'Disk quota exceeded'])('treats %s like a full volume', (FULL) => {
+      addSnapshots([1, 40, 50]);
+      expect([backUp({ COPIES: '3', FULL }).status, files()]).toEqual([0, ['1d', 'new']]);
     });
 
     test('does not mistake a symbolic link for the last good snapshot', () => {
