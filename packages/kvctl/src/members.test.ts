@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import {
+  authService,
   clusterService,
   kvService,
   leaseService,
@@ -97,6 +98,17 @@ test.each([
   });
   const { code: exitCode, stdout } = await cluster.run('snapshot save - --allow-stale');
   expect([exitCode, stdout.length]).toEqual([0, 544]);
+});
+
+test.each([
+  [Status.UNAVAILABLE, 'etcdserver: request timed out', true],
+  [Status.FAILED_PRECONDITION, 'etcdserver: rpc not supported for learner', true],
+  [Status.INVALID_ARGUMENT, 'etcdserver: authentication failed, invalid user ID or password', false],
+])('snapshot save explains the rescue if the login needs a quorum: %i %s', async (code, details, hasHint) => {
+  const { code: exitCode, stderr } = await new FakeCluster()
+    .reject(authService.methods.authenticate, code, details)
+    .run('snapshot save - --allow-stale --user root:secret');
+  expect([exitCode, stderr.includes('Hint: a login with a password needs')]).toEqual([5, hasHint]);
 });
 
 test.each([

@@ -106,8 +106,8 @@ async function firstCaughtUp({ kv }: Source, endpoints: readonly string[], call:
   }
 }
 
-/** Returns true if the read reached a member that could not serve it. */
-function mayBeStale(error: unknown): error is KvError | RpcError {
+/** Returns true if a call that needs a quorum reached a member that could not serve it. */
+export function mayBeStale(error: unknown): error is KvError | RpcError {
   if (isLearner(error)) return true;
   if (!isTransient(error)) return false;
   return !(error instanceof RpcError) || error.sent || lacksQuorum(error.cause);
