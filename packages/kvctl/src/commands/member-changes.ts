@@ -72,7 +72,7 @@ export const promoteCommand: Command = command({
   name: 'promote',
   usage: '<member-id>',
   summary: 'Turns a learner into a voting member',
-  more: 'A learner can be promoted once it has replicated at least 90% of the log of the leader.\n',
+  more: 'A learner can be promoted once it has replicated at least 90% of the log of the leader,\nand lacks at most 10,000 entries.\n',
   run: async ({ args, line, terminal }) => {
     const id = memberIdOf(args);
     await withSession({ terminal, line }, async ({ client, format, call }) => {

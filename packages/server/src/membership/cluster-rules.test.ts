@@ -117,3 +117,9 @@ test('a learner is ready once it has 90% of the leader’s log', () => {
   expect(verdict(() => checkLearnerReady({ learner: 90, leader: 100 }))).toBe('allowed');
   expect(verdict(() => checkLearnerReady({ learner: 0, leader: 1 }))).toBe('learnerNotReady');
 });
+
+test('a learner that lacks over 10,000 entries is not ready, even at the high index of a restored cluster', () => {
+  const leader = 126_144_000_000_000;
+  expect(verdict(() => checkLearnerReady({ learner: leader - 10_001, leader }))).toBe('learnerNotReady');
+  expect(verdict(() => checkLearnerReady({ learner: leader - 10_000, leader }))).toBe('allowed');
+});

@@ -21,6 +21,8 @@ const healthIntervalMs = 5_000;
  * Fraction of the leader's log that a learner needs for promotion (etcd: readyPercentThreshold).
  */
 const readyShare = 0.9;
+/** Most entries that such a learner may lack. A restore raises the index so far that any lag is within the fraction. */
+const readyLagMax = 10_000;
 
 /**
  * Throws KvError notEnoughStarted or unhealthy if adding a voter could cause quorum loss. The new
@@ -68,9 +70,10 @@ export function checkAutomaticChange(view: ClusterView, change: 'promote' | 'rem
   checkConnected(view, voters, voters.length);
 }
 
-/** Throws KvError learnerNotReady if the learner has less than 90% of the leader's log. */
+/** Throws KvError learnerNotReady if the learner has less than 90% of the leader's log, or lacks over 10,000 entries. */
 export function checkLearnerReady(match: { readonly learner: number; readonly leader: number }): void {
-  if (match.learner < match.leader * readyShare) throw new KvError('learnerNotReady');
+  const required = Math.max(match.leader * readyShare, match.leader - readyLagMax);
+  if (match.learner < required) throw new KvError('learnerNotReady');
 }
 
 function votersOf({ members }: ClusterView): Member[] {
