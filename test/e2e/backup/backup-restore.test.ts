@@ -199,6 +199,11 @@ describe('a restore', () => {
       code: 128,
       stderr: `Hint: --mark-compacted needs --bump-revision.\n${complaint.stderr}`,
     });
+    const twoMembers = '--initial-cluster default=http://localhost:2380,other=http://localhost:2381';
+    expect(await run(`restore x --data-dir y ${twoMembers}`)).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/must agree on the revision bump.* --bump-time \d{4}-[-\d]+T[:\d]+Z,/),
+    });
     for (const [flags, reason] of [
       ['--bump-time now', '--bump-time "now" is not a time'],
       ['--bump-time 2999-01-01T00:00Z', 'must be the current time'],

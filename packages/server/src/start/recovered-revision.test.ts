@@ -6,13 +6,13 @@ const revisions = fc.oneof(fc.nat(), fc.integer({ min: 0, max: 2 ** 52 }));
 const rightTimes = fc.integer({ min: Date.UTC(2026, 1), max: Date.UTC(2057, 0) });
 const anyTimes = fc.oneof(rightTimes, fc.integer({ min: -8.64e15, max: 8.64e15 }));
 
-test('counts 100 revisions per millisecond since 2026', () => {
-  expect(revisionAfterRecovery(7, Date.UTC(2027, 0))).toBe(3_153_600_000_000);
+test('counts 4,000 revisions per millisecond since 2026', () => {
+  expect(revisionAfterRecovery(7, Date.UTC(2027, 0))).toBe(126_144_000_000_000);
 });
 
 test('adds exactly 1,000,000,000 if the clock is far behind', () => {
   expect(revisionAfterRecovery(7, 0)).toBe(1_000_000_007);
-  expect(revisionAfterRecovery(5e12, Date.UTC(2027, 0))).toBe(5_001_000_000_000);
+  expect(revisionAfterRecovery(2e14, Date.UTC(2027, 0))).toBe(200_001_000_000_000);
 });
 
 test('adds at least 1,000,000,000, and leaves room for writes, whatever the clock says', () => {
@@ -33,6 +33,15 @@ test('a second recovery of the same data passes 10,000 writes/s on the first, al
       for (let i = 0; i < earlierCount; i++) revision = revisionAfterRecovery(revision, wallMs);
       const reached = revisionAfterRecovery(revision, wallMs) + 10 * delayMs;
       return revisionAfterRecovery(revision, wallMs + delayMs) >= reached;
+    }),
+  );
+});
+
+test('a restore of an older backup passes two recoveries in a row after five minutes', () => {
+  fc.assert(
+    fc.property(fc.nat(), rightTimes, fc.nat(300_000), (original, wallMs, gapMs) => {
+      const second = revisionAfterRecovery(revisionAfterRecovery(original, wallMs), wallMs + gapMs);
+      return revisionAfterRecovery(original, wallMs + 301_000) > second;
     }),
   );
 });
