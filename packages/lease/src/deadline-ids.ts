@@ -36,6 +36,19 @@ export function deadlineOf(id: LeaseId, ttl: number): number | undefined {
   return (second + ttl) * 1_000;
 }
 
+/**
+ * Returns the granted TTL of a lease whose deadline had passed at `wallMs`, by trying the checksum.
+ * Undefined for an ordinary lease, or one granted over a week earlier, because false matches grow with the range.
+ */
+export function expiredTtlOf(id: LeaseId, wallMs: number): number | undefined {
+  const low = Number(BigInt.asUintN(44, id));
+  const [second, serial, expected] = [Math.floor(low / serialCount), low % serialCount, Number(id >> 44n)];
+  const ageMs = wallMs - second * 1_000;
+  if (second === 0 || ageMs > 7 * dayMs) return undefined;
+  for (let ttl = 1; ttl * 1_000 <= ageMs; ttl++) if (checksum(second, serial, ttl) === expected) return ttl;
+  return undefined;
+}
+
 /** Returns the shortest TTL from `ttl` on with which `id` has no deadline. It is nearly always `ttl`. */
 export function ordinaryTtl(id: LeaseId, ttl: number): number {
   let ordinary = ttl;

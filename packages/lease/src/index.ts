@@ -1,5 +1,5 @@
 export { DeadlineHeap, type Queued } from './deadline-heap.ts';
-export { deadlineOf, idWithDeadline, ordinaryTtl, serialCount } from './deadline-ids.ts';
+export { deadlineOf, expiredTtlOf, idWithDeadline, ordinaryTtl, serialCount } from './deadline-ids.ts';
 export { Lessor, type LessorOptions } from './lessor.ts';
 export {
   checkpointAfterMs,

@@ -19,4 +19,20 @@ export const backup: readonly Bug[] = [
     from: 'appendTo: end.unreadableBytes > 0 ? undefined : file,',
     to: 'appendTo: file,',
   },
+  {
+    id: 'recorder-drops-ttls',
+    violates: 'safety',
+    fault: 'The recorder writes changes without the TTLs of their leases, so restored keys expire early.',
+    file: 'packages/backup/src/continuous/series-recorder.ts',
+    from: 'await this.#append(this.#position.take(events), ttls);',
+    to: 'await this.#append(this.#position.take(events), new Map());',
+  },
+  {
+    id: 'recorder-misses-role-changes',
+    violates: 'safety',
+    fault: 'The recorder never notices changed users or roles, so a restore has those of the full backup.',
+    file: 'packages/backup/src/continuous/access-recorder.ts',
+    from: 'if (current.version !== newest.version) {',
+    to: 'if (current.version === undefined) {',
+  },
 ];

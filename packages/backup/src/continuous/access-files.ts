@@ -42,6 +42,25 @@ export async function writeAccessGap(disk: Disk, at: FilePosition): Promise<Acce
   return gap;
 }
 
+/** Records that authentication was seen enabled during the gap. Idempotent. */
+export async function markAuthEnabled(disk: Disk, gapName: string): Promise<void> {
+  const file = await disk.open(gapName, { write: true });
+  try {
+    if ((await file.size()) === 0) await file.writeAndSync(0, [Buffer.from('authentication enabled\n')]);
+  } finally {
+    await file.close();
+  }
+}
+
+export async function isMarkedAuthEnabled(disk: Disk, gapName: string): Promise<boolean> {
+  const file = await disk.open(gapName, { write: false });
+  try {
+    return (await file.size()) > 0;
+  } finally {
+    await file.close();
+  }
+}
+
 /** The file gets its name only once it is durable. */
 export async function writeAccessFile(disk: Disk, at: FilePosition, content: AccessContent): Promise<AccessFile> {
   const body = `${JSON.stringify({ base: content.base, rows: [...content.rows] })}\n`;

@@ -13,6 +13,7 @@ import {
   type AccessContent,
   type AccessFile,
   accessPartName,
+  markAuthEnabled,
   readAccessFile,
   writeAccessFile,
   writeAccessGap,
@@ -79,7 +80,7 @@ export class AccessRecorder {
       return false;
     }
     if (current.version !== newest.version) {
-      await this.markGap();
+      await this.markGap(current.isAuthEnabled);
       return true;
     }
     this.#confirmed = { revision: current.revision, timeMs };
@@ -88,11 +89,14 @@ export class AccessRecorder {
   }
 
   /** Records that the access state has changed since it was last confirmed. Idempotent. */
-  async markGap(): Promise<void> {
+  async markGap(isAuthEnabled: boolean): Promise<void> {
     const newest = await this.#findNewest();
-    if (newest === undefined || newest.file.kind === 'access-gap') return;
-    const file = await writeAccessGap(this.#options.disk, this.#after(newest, this.#confirmed));
+    if (newest === undefined) return;
+    const { disk } = this.#options;
+    const isOpen = newest.file.kind === 'access-gap';
+    const file = isOpen ? newest.file : await writeAccessGap(disk, this.#after(newest, this.#confirmed));
     this.#newest = { file, version: undefined };
+    if (isAuthEnabled) await markAuthEnabled(disk, file.name);
   }
 
   /** Rejects if the cluster or the disk fails. */

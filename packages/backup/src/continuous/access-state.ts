@@ -44,10 +44,10 @@ export function accessVersionOf(state: AccessState): number {
 export async function fetchAccessVersion(
   { auth }: SourceCluster,
   call?: CallOptions,
-): Promise<{ readonly version: number; readonly revision: number } | undefined> {
+): Promise<{ readonly version: number; readonly isAuthEnabled: boolean; readonly revision: number } | undefined> {
   try {
     const { header, authRevision, enabled } = await auth.status(call);
-    return { version: versionOf(Number(authRevision), enabled), revision: header.revision };
+    return { version: versionOf(Number(authRevision), enabled), isAuthEnabled: enabled, revision: header.revision };
   } catch (error) {
     const isCallError = error instanceof KvError || error instanceof RpcError;
     if (isCallError && error.status === Status.UNIMPLEMENTED) return undefined;

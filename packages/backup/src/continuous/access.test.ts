@@ -85,6 +85,8 @@ test('a state from while the recorder was down has a warning, and never loses au
 test('a recorder whose login stops working fails, and the backup warns until the next one runs', async () => {
   const backup = await recording();
   const { cluster, clock, disk } = backup;
+  cluster.authStatus.enabled = true;
+  await clock.run(10_000);
   cluster.setUser('root', 'second');
   cluster.authError = new KvError('authFailed');
   await clock.run(10_000);
@@ -94,6 +96,42 @@ test('a recorder whose login stops working fails, and the backup warns until the
   cluster.authError = undefined;
   await backup.once();
   expect(await backup.restored()).toMatchObject({ users: cluster.users, warnings: [] });
+});
+
+test('a restore fails if enabling authentication locked out the recorder, until the next one runs', async () => {
+  const backup = await recording();
+  const { cluster, clock, disk } = backup;
+  cluster.authStatus.enabled = true;
+  cluster.authError = new KvError('userEmpty');
+  const secret = write(backup);
+  await clock.run(10_000);
+  await expect(backup.stop()).rejects.toThrow('the cluster rejects the recorder');
+  await expect(backup.restored()).rejects.toThrow(`--series 1 --rev ${secret - 1} for the state before that`);
+  expect(await backup.restored({ revision: secret - 1 })).toMatchObject({ kvs: [], isAuthEnabled: false });
+  cluster.authError = undefined;
+  write(backup);
+  // A full backup ends the gap, as it does if it is faster than the download of the users.
+  clock.advance(2 * hourMs);
+  await backup.once();
+  for (const { kind, name } of await listAccessFiles(disk)) if (kind === 'access') await disk.remove(name);
+  expect(await backup.restored({ revision: secret })).toMatchObject({ isAuthEnabled: true });
+  expect(await backup.restored()).toMatchObject({ isAuthEnabled: true, warnings: [] });
+});
+
+test('a restore fails if authentication is enabled while the users cannot be downloaded', async () => {
+  const backup = await recording();
+  const { cluster, clock, disk } = backup;
+  cluster.dead.add('a:1').add('b:1');
+  cluster.setUser('root', 'second');
+  await clock.run(10_000);
+  cluster.authStatus.enabled = true;
+  const revision = write(backup);
+  await clock.run(10_000);
+  await backup.stop();
+  const { name } = (await listAccessFiles(disk)).at(-1)!;
+  await expect(backup.restored()).rejects.toThrow(`move ${name} out of the directory`);
+  await disk.remove(name);
+  expect(await backup.restored()).toMatchObject({ revision, isAuthEnabled: false });
 });
 
 test('a failed download is reported once and retried, while keys are still recorded', async () => {

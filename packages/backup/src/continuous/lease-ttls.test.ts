@@ -1,3 +1,4 @@
+import { idWithDeadline } from '@quorate/lease';
 import { leaseService } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { TestBackup } from '../testing/test-backup.ts';
@@ -68,4 +69,27 @@ test('a restore names the keys of a lease that ended before the recorder saw it'
   expect((await backup.restored({ revision: 2 })).warnings).toEqual([
     'some leases ended before their TTL was recorded; keys that expire 60 s after a restore: 1, such as "token"',
   ]);
+});
+
+test('an expired lease that the recorder never saw keeps the deadline in its ID', async () => {
+  const backup = new TestBackup();
+  const { cluster, clock } = backup;
+  await backup.once();
+  const id = idWithDeadline(clock.wallMs(), 5, 0)!;
+  cluster.leases.set(id, 5);
+  cluster.write([{ key: 'token', value: '', lease: id }]);
+  clock.advance(5_000);
+  cluster.endLease(id);
+  await backup.once();
+  expect(await backup.restored({ revision: 2 })).toMatchObject({ leases: new Map([[id, 5]]), warnings: [] });
+});
+
+test('only a lease that cannot have been renewed keeps the remaining TTL of the full backup', async () => {
+  const backup = new TestBackup();
+  const { cluster, clock } = backup;
+  const withDeadline = idWithDeadline(clock.wallMs(), month, 0)!;
+  cluster.leases.set(1n, month).set(withDeadline, month);
+  cluster.remainingTtl = 10;
+  await backup.once();
+  expect(Object.fromEntries((await backup.restored()).leases)).toEqual({ 1: month, [`${withDeadline}`]: 10 });
 });

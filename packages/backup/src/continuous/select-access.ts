@@ -1,11 +1,11 @@
 /** Chooses the users and roles of a restored state. */
 import type { Disk } from '@quorate/base';
 import { BackupError, orBackupError } from '../backup-error.ts';
-import { type AccessFile, listAccessFiles, readAccessFile } from './access-files.ts';
+import { type AccessFile, isMarkedAuthEnabled, listAccessFiles, readAccessFile } from './access-files.ts';
 import { type AccessState, accessStateOf, isAuthEnabled } from './access-state.ts';
 import { type Series, timeText } from './catalog.ts';
 import { type BackupFile, compareFiles } from './file-names.ts';
-import type { FullBackup } from './full-backup.ts';
+import { FullBackup } from './full-backup.ts';
 
 export interface AccessTarget {
   readonly series: Series;
@@ -18,6 +18,8 @@ export interface SelectedAccess {
   readonly state: AccessState;
   /** Set if the cluster may have had another access state. */
   readonly warning: string | undefined;
+  /** Set if a restore must fail, because it would serve protected keys without authentication. */
+  readonly rejection?: string;
 }
 
 /** Returns the access files of a series. Those before its first full backup are only bases of later ones. */
@@ -44,14 +46,34 @@ export async function selectAccess(disk: Disk, target: AccessTarget, full: FullB
   if (!isInGap) return { state, warning: undefined };
   const end = next === undefined ? '' : ` and before ${timeText(next.timeMs)} (revision ${next.revision})`;
   const change = `users, roles or authentication changed after ${timeText(gap.timeMs)} (revision ${gap.revision})${end}`;
-  // Keys that may have been written under authentication must not be restored without it.
-  const later = next?.kind === 'access' && !isAuthEnabled(state) ? await readOrExplain(disk, next) : state;
-  if (isAuthEnabled(later) && !isAuthEnabled(state)) {
-    return { state: later, warning: `${change}; this state has the later ones, with authentication enabled` };
-  }
   const setting = isAuthEnabled(state) ? 'enabled' : 'disabled';
   const advice = 'check them before clients connect';
-  return { state, warning: `${change}; this state has the earlier ones, with authentication ${setting}: ${advice}` };
+  const warning = `${change}; this state has the earlier ones, with authentication ${setting}: ${advice}`;
+  if (isAuthEnabled(state)) return { state, warning };
+  // Keys that may have been written under authentication must not be restored without it.
+  const later = next === undefined ? state : await stateIn(disk, next);
+  if (isAuthEnabled(later)) {
+    return { state: later, warning: `${change}; this state has the later ones, with authentication enabled` };
+  }
+  if (!(await isMarkedAuthEnabled(disk, gap.name))) return { state, warning };
+  const rejection =
+    `authentication was enabled after ${timeText(gap.timeMs)}, but the backup lacks the users of that time. ` +
+    `If the cluster is running, run \`kvctl backup run\` as a user with the role root. Otherwise, use --series ` +
+    `${series.number} --rev ${gap.revision} for the state before that, or move ${gap.name} out of the directory ` +
+    'to restore this state with authentication disabled';
+  return { state, warning, rejection };
+}
+
+/** A gap file and a corrupt full backup have no rows. */
+async function stateIn(disk: Disk, file: BackupFile | AccessFile): Promise<AccessState> {
+  if (file.kind === 'access') return readOrExplain(disk, file);
+  const full = file.kind === 'full' ? await orBackupError(FullBackup.open(disk, file.name)) : undefined;
+  if (!(full instanceof FullBackup)) return new Map();
+  try {
+    return await accessStateOf(full);
+  } finally {
+    await full.close();
+  }
 }
 
 async function readOrExplain(disk: Disk, { name }: AccessFile): Promise<AccessState> {

@@ -273,6 +273,7 @@ async function prepareRestore(
 ): Promise<string[]> {
   try {
     const access = await selectAccess(disk, { series, revision, timeMs: requestedMs }, state.full);
+    if (access.rejection !== undefined) throw new BackupError(access.rejection);
     state.access = access.state;
     const warnings = access.warning === undefined ? [] : [access.warning];
     const unknown = await state.keysWithUnknownTtl();

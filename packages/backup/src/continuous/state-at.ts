@@ -114,7 +114,7 @@ export class StateAt {
     }
     if (revision === full.revision) this.#recordedMs = full.timeMs;
     for await (const versions of this.full.versions(revision)) this.#live.add(versions);
-    this.#leases = await StateLeases.of(this.full);
+    this.#leases = await StateLeases.of(this.full, full.timeMs);
     for await (const record of this.#changes()) {
       const { timeMs, changes } = record;
       this.#live.add(versionsOf(changes));

@@ -4,6 +4,7 @@
  * those granted later that a key uses.
  */
 import type { DiskFile, LeaseId } from '@quorate/base';
+import { deadlineOf } from '@quorate/lease';
 import { compactionMarks, encodeMark, rowKey } from '@quorate/mvcc';
 import { LeaseRecord, readKeyValueLease } from '@quorate/proto';
 import { type BoltRow, PagePacker, SnapshotWriter } from '@quorate/snapshot';
@@ -81,8 +82,14 @@ async function* exportRows(state: StateAt, target: RowTarget): AsyncGenerator<vo
 
 type Rows = Map<string, Buffer>;
 
+/** Renewals are not recorded, so a remaining TTL holds only for a lease with a deadline, which is never renewed. */
 async function leaseRows(full: FullBackup): Promise<Rows> {
-  return copyOf(full.rows(bucketNames.leases));
+  const rows = await copyOf(full.rows(bucketNames.leases));
+  for (const [key, value] of rows) {
+    const { id, ttl } = full.decode(() => LeaseRecord.decode(value));
+    if (deadlineOf(id, ttl) === undefined) rows.set(key, LeaseRecord.encode(LeaseRecord.create({ id, ttl })));
+  }
+  return rows;
 }
 
 function addLease(rows: Rows, id: LeaseId, { leases }: StateAt): void {

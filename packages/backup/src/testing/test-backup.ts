@@ -17,7 +17,7 @@ export interface Restored extends Omit<SelectedState, 'state'> {
   readonly revision: number;
   /** Sorted by key. */
   readonly kvs: readonly KeyValue[];
-  /** TTL in seconds by lease ID. */
+  /** The TTL in seconds that a lease restarts with, by lease ID. */
   readonly leases: ReadonlyMap<bigint, number>;
   readonly users: ReadonlyMap<string, string>;
   readonly isAuthEnabled: boolean;
@@ -144,7 +144,10 @@ export async function restoredFrom(disk: Disk, selector?: StateSelector): Promis
   for await (const versions of full.versions(Number.POSITIVE_INFINITY))
     kvs.push(...versions.map(({ record }) => KeyValue.decode(record)));
   for await (const rows of full.rows('lease')) {
-    for (const { value } of rows) leases.set(LeaseRecord.decode(value).id, LeaseRecord.decode(value).ttl);
+    for (const { value } of rows) {
+      const { id, ttl, remainingTTL } = LeaseRecord.decode(value);
+      leases.set(id, remainingTTL || ttl);
+    }
   }
   for await (const rows of full.rows('authUsers')) {
     for (const { key, value } of rows) users.set(key, value.toString());
