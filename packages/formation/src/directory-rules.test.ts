@@ -328,3 +328,10 @@ test.each([
 ])('decides whether to force a new cluster on %s', (_name, changes, expected) => {
   expect(decideStart({ ...directoryOf(voter), ...changes }, forced, noNeighbors, kvdSettingNames).at).toBe(expected);
 });
+
+test('a restored standalone member without its store is not taken for a member of a cluster', () => {
+  const alone = settings([1n], { embedded: 'standalone' });
+  const decide = (hasGap: boolean) =>
+    decideStart({ ...directoryOf({ ...standalone, members: [] }), hasGap }, alone, noNeighbors, kvdSettingNames).at;
+  expect([decide(true), decide(false)]).toEqual(['start', 'reject']);
+});

@@ -314,11 +314,13 @@ function mayMissRemoval({ stored, memberId }: MemberDirectory, settings: StartSe
   return settings.discovery !== undefined && !isFleet(settings) && stored.members.some(({ id }) => id === memberId);
 }
 
-function checkSettings(own: Lineage, settings: StartSettings, names: SettingNames): StartDecision | undefined {
+function checkSettings(own: MemberDirectory, settings: StartSettings, names: SettingNames): StartDecision | undefined {
   if (settings.embedded === 'standalone') {
     // An interrupted first startup leaves no member list.
     const isNew = own.members.length === 0 && isCreatedWith(own, settings);
-    if (isSoleVoter(own) || isNew) return start;
+    // So does the loss of a store, which the startup reports as corruption. A restored cluster's ID tells nothing.
+    const lacksStore = own.members.length === 0 && own.hasGap === true;
+    if (isSoleVoter(own) || isNew || lacksStore) return start;
     return reject(
       `the data directory belongs to a member of cluster ${formatId(own.clusterId)}, which cannot run alone. Open it with ` +
         `the cluster option that the application uses. If the other members are lost, see "Recover a fleet from one voter" ` +
