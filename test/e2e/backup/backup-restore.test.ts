@@ -190,6 +190,16 @@ describe('a restore', () => {
     expect(readdirSync(directory).filter((name) => name.startsWith('other'))).toEqual([]);
   });
 
+  test('of several members adds 1,000,000,000 without a flag, and says what a second restore needs', async () => {
+    const members = '--initial-cluster default=http://localhost:2380,other=http://localhost:2381';
+    const args = `snapshot restore ${byKvctl.file} --data-dir ${directory}/several ${members}`.split(' ');
+    expect(await runKvctlHere({ args }, '127.0.0.1:1')).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining(`Raised the revision from ${byKvctl.revision} by 1000000000,`),
+      stderr: expect.stringMatching(/A second restore of this backup.* the same --bump-time/),
+    });
+  });
+
   test('rejects invalid flags with the messages and exit codes of etcdutl', async () => {
     const run = (line: string): ReturnType<typeof runKvctlHere> =>
       runKvctlHere({ args: `snapshot ${line}`.split(' ') }, '127.0.0.1:1');
@@ -198,11 +208,6 @@ describe('a restore', () => {
     expect(await run('restore x --data-dir y --mark-compacted')).toMatchObject({
       code: 128,
       stderr: `Hint: --mark-compacted needs --bump-revision.\n${complaint.stderr}`,
-    });
-    const twoMembers = '--initial-cluster default=http://localhost:2380,other=http://localhost:2381';
-    expect(await run(`restore x --data-dir y ${twoMembers}`)).toMatchObject({
-      code: 1,
-      stderr: expect.stringMatching(/must agree on the revision bump.* --bump-time \d{4}-[-\d]+T[:\d]+Z,/),
     });
     for (const [flags, reason] of [
       ['--bump-time now', '--bump-time "now" is not a time'],

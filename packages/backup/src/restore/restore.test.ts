@@ -153,6 +153,7 @@ describe('restored directory', { timeout: 60_000 }, () => {
   test.for<[string, Partial<RestoreOptions>, number]>([
     ['the clock for a single member', { members: members.slice(1) }, 126_144_000_000_000],
     ['the minimum if that clock is behind', { members: members.slice(1), clock: clockAt(0) }, 1_000_000_007],
+    ['the minimum for several members', {}, 1_000_000_007],
     ['the time that several members are given', { bumpTimeMs: nowMs + 1 }, 126_144_000_004_000],
   ])('is bumped by default, by %s', async ([, options, revision]) => {
     const defaults = { bumpRevision: undefined, clock: clockAt(nowMs) };
