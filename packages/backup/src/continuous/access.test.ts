@@ -107,6 +107,7 @@ test('a restore fails if enabling authentication locked out the recorder, until 
   await clock.run(10_000);
   await expect(backup.stop()).rejects.toThrow('the cluster rejects the recorder');
   await expect(backup.restored()).rejects.toThrow(`--series 1 --rev ${secret - 1} for the state before that`);
+  expect((await verifyBackup(disk)).problems).toMatchObject([{ reason: expect.stringContaining('lacks the users') }]);
   expect(await backup.restored({ revision: secret - 1 })).toMatchObject({ kvs: [], isAuthEnabled: false });
   cluster.authError = undefined;
   write(backup);

@@ -11,6 +11,7 @@ import { accessVersionOf, fetchAccessVersion, isAuthEnabled } from './access-sta
 import { endOfSeries, listSeries, type Series, type SeriesEnd, timeText } from './catalog.ts';
 import { clusterState } from './cluster-keys.ts';
 import type { BackupFile } from './file-names.ts';
+import { FullBackup } from './full-backup.ts';
 import { KeyGroup, keysText } from './key-group.ts';
 import { fetchLeaseTtls } from './lease-ttls.ts';
 import { endOf } from './recorded-changes.ts';
@@ -71,7 +72,10 @@ export async function verifyBackup(disk: Disk, cluster?: SourceCluster): Promise
     await report.check(full, describeEnd(disk, files, series, end, report.problems.length === problemsBefore));
     if (!isNewest) continue;
     await report.check(full, describeRollback(disk, all, end));
-    if (cluster === undefined) continue;
+    if (cluster === undefined) {
+      if (report.problems.length === problemsBefore) await report.check(full, checkAccess(disk, series, files));
+      continue;
+    }
     const problemCount = report.problems.length;
     await report.check(full, compareWithCluster(disk, files, end, cluster));
     // TTLs and users of another history cannot be compared.
@@ -162,6 +166,19 @@ async function describeEnd(
     : `revision ${revision} is readable`;
   const torn = tornBytes === 0 ? '' : `; ${tornBytes} bytes of an interrupted write follow`;
   return `series ${number}: ${verdict}; keys at the end: ${keyCount}, as of ${timeText(timeMs)}${torn}`;
+}
+
+/** Rejects if a restore of the newest state would, and otherwise resolves to its warning about users and roles. */
+async function checkAccess(disk: Disk, series: Series, files: StateFiles): Promise<string | undefined> {
+  const full = await FullBackup.open(disk, files.full.name, { checksHash: false });
+  try {
+    const newest = { series, revision: files.revision, timeMs: Number.POSITIVE_INFINITY };
+    const { warning, rejection } = await selectAccess(disk, newest, full);
+    if (rejection !== undefined) throw new BackupError(rejection);
+    return warning;
+  } finally {
+    await full.close();
+  }
 }
 
 async function compareWithCluster(
