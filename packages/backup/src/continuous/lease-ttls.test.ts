@@ -27,6 +27,17 @@ test('a change waits for its TTL, even across a restart of the recorder', async 
   expect(await backup.restored()).toMatchObject({ revision: 3, leases: new Map([[1n, month]]), warnings: [] });
 });
 
+test('frozen members other than that of the watch do not delay a change with a lease', async () => {
+  const backup = await recording();
+  const { cluster, clock } = backup;
+  for (const endpoint of ['a:1', 'b:1']) cluster.network.behavior.set(endpoint, 'frozen');
+  cluster.leases.set(1n, month);
+  cluster.write([{ key: 'token', value: '', lease: 1n }]);
+  await clock.run(1_000);
+  expect(await backup.stop()).toBe(2);
+  expect((await backup.restored()).leases).toEqual(new Map([[1n, month]]));
+});
+
 test('a lease that one response does not know is requested again', async () => {
   const backup = await recording();
   const { cluster, clock } = backup;

@@ -4,8 +4,9 @@
  * in the meantime.
  */
 import { unlessAborted } from '@quorate/base';
-import type { Watcher } from '@quorate/client';
-import type { SourceCluster } from './source-cluster.ts';
+import type { CallOptions, Watcher } from '@quorate/client';
+import { endpointOfWatch } from '@quorate/client/internal';
+import { requestTimeoutMs, type SourceCluster } from './source-cluster.ts';
 
 /** The reason with which {@link WatchConnection.signal} aborts when the connection is over. */
 export class DisconnectedError extends Error {
@@ -36,6 +37,12 @@ export class WatchConnection {
     // requireLeader moves the watch away from a member that is partitioned from the others.
     const options = { prefix: true, startRevision: lastRevision, requireLeader: true, shouldResume, signal };
     this.watcher = cluster.watch('', options);
+  }
+
+  /** Options for a request that events wait for. It goes to their member, so that no other one can stall them. */
+  get call(): CallOptions {
+    const endpoint = endpointOfWatch(this.watcher);
+    return { signal: this.signal, timeoutMs: requestTimeoutMs, ...(endpoint !== undefined && { endpoint }) };
   }
 
   /** Makes a round trip on the stream. Rejects if the stream has broken, even unnoticed so far. */

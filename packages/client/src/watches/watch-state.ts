@@ -18,6 +18,8 @@ import type { Watcher, WatchOptions, WatchUpdate } from './watch.ts';
 
 /** A watch's interface to its shared stream. */
 export interface WatchHost {
+  /** The endpoint of the stream, or undefined while it is not open. */
+  readonly endpoint: string | undefined;
   /** Suspends the watch because its buffer is full, until {@link drained} is called. */
   full(watch: WatchState): void;
   drained(watch: WatchState): void;
@@ -27,6 +29,11 @@ export interface WatchHost {
   cannotAdvance(revision: number): boolean;
   /** Removes a watch whose reader has stopped. */
   left(watch: WatchState): void;
+}
+
+/** Returns the endpoint that currently serves a watch, or undefined while it has no stream. */
+export function endpointOfWatch(watcher: Watcher): string | undefined {
+  return watcher instanceof WatchState ? watcher.endpoint : undefined;
 }
 
 const bufferBytesDefault = 8 * 1024 * 1024;
@@ -71,6 +78,10 @@ export class WatchState implements Watcher {
 
   get created(): Promise<ResponseHeader> {
     return this.#created.promise;
+  }
+
+  get endpoint(): string | undefined {
+    return this.#host.endpoint;
   }
 
   /** True while the watch is suspended because its buffer is full. */

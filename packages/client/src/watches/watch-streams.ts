@@ -101,6 +101,10 @@ class SharedStream implements WatchHost {
     this.#check = new StoreCheck(caller, (...found) => this.#replaced(...found));
   }
 
+  get endpoint(): string | undefined {
+    return this.#open?.call.endpoint;
+  }
+
   add(watch: WatchState): void {
     watch.storeReplacedAtMs = this.#caller.storeReplacedAtMs ?? 0;
     this.#watches.add(watch);
