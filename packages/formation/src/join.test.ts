@@ -95,7 +95,7 @@ describe('an initial member', () => {
 
   test('refuses to bootstrap if its peers belong to another cluster, already know it or have removed it', async () => {
     await expect(found({ 'http://b:1': info({ clusterId: 8n }) })).rejects.toThrow(
-      /^cluster ID mismatch: http:\/\/b:1 belongs to cluster 8, but the flags of this member describe cluster 7/,
+      /^cluster ID mismatch: http:\/\/b:1 belongs to cluster 8, but the flags of this member describe cluster 7.* restored .*--rejoin-after-data-loss/,
     );
     const known = info({ members: [peer(3n, 'c', { incarnation: 5n })] });
     await expect(found({ 'http://a:1': known })).rejects.toThrow('already been bootstrapped');
