@@ -264,8 +264,25 @@ test('a full follower fails a new keep-alive stream immediately, so that its cli
     await scheduler.sleep(1_000);
     const startedMs = scheduler.nowMs;
     const { error } = await requests.send(full.host, leaseKeepAlive, { id });
-    expect([error, scheduler.nowMs - startedMs]).toEqual(['timeout', 0]);
+    expect(error).toBe('timeout');
+    // It takes one round trip to learn that the leader can write.
+    expect(scheduler.nowMs - startedMs).toBeLessThan(50);
   }));
+
+test.each(Object.entries({ lock, election, job }))(
+  'a follower keeps its %s while all disks are full',
+  (_name, compete) =>
+    embedded('follower', async ({ cluster, full, healthy }) => {
+      const holders = new Holders(cluster, compete);
+      await holders.enter('holder', full);
+      await holders.enter('waiter', healthy[0]);
+      for (const host of cluster.members) setFull(host, true);
+      await cluster.scheduler.sleep(6 * ttlMs);
+      for (const host of cluster.members) setFull(host, false);
+      await cluster.scheduler.sleep(2 * ttlMs);
+      expect(holders.events).toEqual(['holder wins']);
+    }),
+);
 
 describe('a lock on a follower', () => {
   /** Repeats `fault` at every phase of the renewals. Resolves with what has happened to the lock. */

@@ -4,15 +4,18 @@ import { type KvError, type LeaseKeepAliveRequest, LeaseTimeToLiveRequest, PeerL
 import { expect, test } from 'vitest';
 import { RequestTimeout } from '../consensus/request-timeout.ts';
 import { HeaderSource } from '../consensus/response-header.ts';
+import type { LeaseQuery } from '../peers/peer-transport.ts';
 import { leadershipOfFirst } from '../testing/leadership.ts';
 import { openAccess } from '../testing/open-access.ts';
 import { LeaseServer } from './lease-server.ts';
 
-/** Follower 1, with a record of the members that it queried. Only member 3 responds. */
+/** Follower 1, with a record of the members that it queried. Only member 3 responds, as 0.17.0 does unless it `isStalled`. */
 function setUp() {
   const clock = new ManualClock();
   const leadership = leadershipOfFirst(clock, () => 0);
   const asked: MemberId[] = [];
+  const queries: LeaseQuery[] = [];
+  const leader = { isStalled: false };
   const live = { isStalled: false };
   const leases = new LeaseServer({
     clock,
@@ -20,10 +23,11 @@ function setUp() {
     headers: new HeaderSource(1n, 1n),
     leadership,
     peers: {
-      forwardLease: (to) => {
+      forwardLease: (to, query) => {
         asked.push(to);
+        queries.push(query);
         if (to !== 3n) return new Promise<PeerLeaseResponse>(() => {});
-        return Promise.resolve(PeerLeaseResponse.create({ found: true, ttl: 5, grantedTTL: 5 }));
+        return Promise.resolve(PeerLeaseResponse.create({ found: true, ttl: 5, grantedTTL: 5, ...leader }));
       },
     },
     access: openAccess,
@@ -33,7 +37,7 @@ function setUp() {
     timeout: new RequestTimeout(clock, 7_000, Number.POSITIVE_INFINITY),
     ...({} as { keeper: never; writes: never; time: never; deadlineNotices: never }),
   });
-  return { clock, leadership, leases, live, asked };
+  return { clock, leadership, leases, live, leader, asked, queries };
 }
 
 test('retries a request to a hung leader as soon as a new leader is elected', async () => {
@@ -50,16 +54,40 @@ test('retries a request to a hung leader as soon as a new leader is elected', as
   expect(asked).toEqual([2n, 3n]);
 });
 
-test('a stalled follower fails an open keep-alive stream after a third of the TTL, and forwards nothing', async () => {
-  const { clock, leadership, leases, live, asked } = setUp();
+/** Renews a lease of 6 s on a stalled follower, and resolves with the outcome and the time that it took. */
+async function renewDuringStall({ isNewStream = false, isLeaderStalled = false }) {
+  const { clock, leadership, leases, live, leader, queries } = setUp();
   leadership.changed(3n);
+  leader.isStalled = isLeaderStalled;
   let send!: (request: LeaseKeepAliveRequest) => void;
-  let failure: KvError | undefined;
+  let outcome: string | number | undefined;
   const requests = { onMessage: (fn: typeof send) => (send = fn), onEnd() {}, pause() {}, resume() {} };
-  leases.keepAlive(requests, {} as never, { onDrain() {}, fail: (error: KvError) => (failure = error) } as never);
+  const stream = {
+    onDrain() {},
+    send: ({ ttl }: { ttl: number }) => (outcome = ttl),
+    fail: (error: KvError) => (outcome = error.code),
+  };
+  live.isStalled = isNewStream;
+  leases.keepAlive(requests, {} as never, stream as never);
   live.isStalled = true;
   const startedMs = clock.nowMs();
   send({ id: 7n });
-  for (await settled(); failure === undefined; await settled()) clock.advance(50);
-  expect([failure.code, clock.nowMs() - startedMs, asked]).toEqual(['timeout', 2_000, []]);
+  for (await settled(); outcome === undefined; await settled()) clock.advance(50);
+  // A leader of 0.17.0 would obey `renew`.
+  expect(new Set(queries.map(({ renew, renewIfStalled }) => `${renew} ${renewIfStalled}`))).toEqual(
+    new Set(['false true']),
+  );
+  return [outcome, clock.nowMs() - startedMs];
+}
+
+test('a stalled follower fails an open keep-alive stream after a third of the TTL, and renews nothing', async () => {
+  expect(await renewDuringStall({})).toEqual(['timeout', 2_000]);
+});
+
+test('a stalled follower fails a new keep-alive stream at its first renewal', async () => {
+  expect(await renewDuringStall({ isNewStream: true })).toEqual(['timeout', 0]);
+});
+
+test.each([false, true])('a stalled follower renews through a stalled leader (new stream: %s)', async (isNewStream) => {
+  expect(await renewDuringStall({ isNewStream, isLeaderStalled: true })).toEqual([5, 0]);
 });

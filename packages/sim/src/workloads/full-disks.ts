@@ -1,8 +1,8 @@
 /**
  * Members treat their disks as embedded ones do, and any write, allocation or sync can fail with
  * ENOSPC. A member that has opened must wait for space instead of exiting, and accept writes again
- * afterward. While one disk stays full, the other members must be able to acquire a lock. The other
- * workloads, or the topology, check that no acknowledged write is lost.
+ * afterward. While one disk stays full, the other members must be able to acquire a lock. While all
+ * are full, a follower must keep its leases alive. The other workloads, or the topology, check that no acknowledged write is lost.
  */
 import { type Random, sleep } from '@quorate/base';
 import { isNoSpace, isTransient } from '@quorate/client/internal';
@@ -34,7 +34,9 @@ export const fullDiskWorkload: WorkloadType = {
   faults,
   start({ cluster, random }) {
     cluster.limitsToDisk = true;
-    return { probe: () => putOnEachMember(cluster), drill: () => lockDuringFullDisk(cluster, random) };
+    const drill = (): Promise<void> =>
+      chance(random, 70) ? lockDuringFullDisk(cluster, random) : renewDuringFullDisks(cluster, random);
+    return { probe: () => putOnEachMember(cluster), drill };
   },
 };
 
@@ -121,6 +123,31 @@ async function lockDuringFullDisk(cluster: SimCluster, random: Random): Promise<
   isOver = true;
   full.conditions.isDiskFull = false;
   for (const id of [first, last]) await requests.send(healthy, leaseRevoke, { id });
+}
+
+/** Fills all disks. Once the leader is stalled, no member can get ahead, so a stalled follower must renew leases. */
+async function renewDuringFullDisks(cluster: SimCluster, random: Random): Promise<void> {
+  const { requests, scheduler } = cluster;
+  const { leaseGrant, leaseKeepAlive, leaseRevoke } = services.lease.methods;
+  const leader = await cluster.converge();
+  const followers = cluster.members.filter((member) => member !== leader && member.running?.isLearner === false);
+  if (followers.length === 0) return;
+  const follower = pick(random, followers);
+  const { id } = await cluster.retry('a lease grant', () => requests.send(follower, leaseGrant, { ttl: lastingTtl }));
+
+  cluster.trace.addFault(`all disks stay full while ${follower.name} renews a lease`);
+  for (const { conditions } of cluster.members) conditions.isDiskFull = true;
+  void requests.send(leader, services.kv.methods.put, { key: Buffer.from('full-disks/probe') });
+  await scheduler.sleep(logUniform(random, 500, 5_000));
+  await cluster.retry(`a renewal on ${follower.name} while all disks are full`, () =>
+    requests.send(follower, leaseKeepAlive, { id }),
+  );
+
+  for (const { conditions } of cluster.members) conditions.isDiskFull = false;
+  await cluster.retry('a put after the disks were full', () =>
+    requests.send(follower, services.kv.methods.put, { key: Buffer.from('full-disks/probe') }),
+  );
+  await requests.send(follower, leaseRevoke, { id });
 }
 
 /** Adds to the topology's own sparse writes, so that a write is usually in flight when the space runs out. */
