@@ -159,11 +159,20 @@ export const client: readonly Bug[] = [
       to: 'continue;',
     },
   ]),
+  ...bugsIn('packages/client/src/locks/key-turns.ts', mutexTest, [
+    {
+      id: 'callers-of-one-session-share-a-lock',
+      violates: 'safety',
+      fault: 'Two callers of one session hold a lock together.',
+      from: 'new Semaphore(1)',
+      to: 'new Semaphore(2)',
+    },
+  ]),
   ...bugsIn('packages/client/src/locks/stray-keys.ts', mutexTest, [
     {
       id: 'sweep-deletes-held-lock',
       fault: 'The cleanup after a delayed request deletes the key of a lock that is held.',
-      from: "this.#users.has(key.toString('latin1'))",
+      from: "this.#users.has(keyId(space, key))",
       to: 'false',
     },
     {
@@ -268,8 +277,8 @@ export const client: readonly Bug[] = [
     violates: 'liveness',
     fault: 'A campaign that times out leaves its key, which blocks later candidates for as long as its session lives.',
     file: 'packages/client/src/locks/election.ts',
-    from: 'await this.#queue.withdraw();',
-    to: '',
+    from: 'await this.#queue.withdraw().finally(turn.end);',
+    to: 'turn.end();',
   },
   {
     id: 'write-retry-new-id-on-other-endpoint',

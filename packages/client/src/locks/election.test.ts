@@ -75,6 +75,45 @@ describe('Election', () => {
     await again.resign();
   });
 
+  test('candidates of one session lead one at a time, and one that gives up does not depose the leader', async () => {
+    const { cluster, clock, sessions, elections } = await setup(1);
+    const [first, second] = [elections[0]!, new Election(sessions[0]!, 'post')];
+    await first.campaign('a');
+    const { revision } = first.position!;
+    await expect(clock.settle(second.campaign('b', { timeoutMs: 100 }))).rejects.toThrow('was not won');
+    const campaign = second.campaign('c');
+    await clock.run(100);
+    expect([first.isLeader, second.isLeader, Object.values(cluster.state)]).toEqual([true, false, ['a']]);
+    await first.resign();
+    await clock.settle(campaign);
+    expect([first.isLeader, second.isLeader, Object.values(cluster.state)]).toEqual([false, true, ['c']]);
+    expect(second.position!.revision).toBeGreaterThan(revision);
+  });
+
+  test('concurrent campaigns of one object are one candidacy', async () => {
+    const { cluster, clock, elections } = await setup(1);
+    await clock.settle(Promise.all([elections[0]!.campaign('a'), elections[0]!.campaign('b')]));
+    expect(Object.values(cluster.state)).toEqual(['b']);
+  });
+
+  test.each(['resigns', 'finds its key deleted'])(
+    'the next candidate of a session wins once a resumed leader %s',
+    async (how) => {
+      const { clock, client, sessions, elections } = await setup(1);
+      await elections[0]!.campaign('a');
+      const resumed = Election.resume(sessions[0]!, 'post', elections[0]!.position!);
+      const next = new Election(sessions[0]!, 'post');
+      const campaign = next.campaign('b');
+      if (how === 'resigns') await resumed.resign();
+      else {
+        await client.kv.delete(resumed.position!.key);
+        await expect(resumed.proclaim('c')).rejects.toMatchObject({ code: 'electionNotLeader' });
+      }
+      await clock.settle(campaign);
+      expect([resumed.isLeader, next.isLeader]).toEqual([false, true]);
+    },
+  );
+
   test('an aborted campaign leaves no key', async () => {
     const { cluster, clock, elections } = await setup(2);
     await elections[0]!.campaign('a');

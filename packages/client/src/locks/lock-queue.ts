@@ -11,10 +11,12 @@ import { isUnavailable } from '../calls/call-retry.ts';
 import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isRejection } from '../common/error-kinds.ts';
+import { type Limits, within } from '../common/time-limits.ts';
 import type { GetOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
 import { scopedCondition } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
+import { keyId, Turn } from './key-turns.ts';
 import { type Contender, Session } from './session.ts';
 import { StrayKeys } from './stray-keys.ts';
 
@@ -92,9 +94,11 @@ export class Queue {
     return this.#prefix;
   }
 
-  /** Records that the session already has a position. */
-  resume(): void {
-    this.#strays?.use(this.key, this);
+  /** Records that the session already has a position, and returns its turn. A remote client's lease has none. */
+  resume({ revision }: QueuePosition): Turn | undefined {
+    if (this.#strays === undefined) return undefined;
+    this.#strays.use(this.#id, this);
+    return Turn.resume(this.#session, this.key, revision);
   }
 
   /** Enqueues the session, or finds its existing position. */
@@ -102,12 +106,12 @@ export class Queue {
     const { key } = this;
     this.#position = undefined;
     this.#value = copyToBuffer(value);
-    this.#strays?.use(key, this);
+    this.#strays?.use(this.#id, this);
     this.#enqueuing++;
     let response: ResponseWithHeader<TxnResponse>;
     try {
       // A position whose release failed cannot be reused, because that request may still arrive.
-      const released = this.#strays?.unfinishedRelease(key);
+      const released = this.#strays?.unfinishedRelease(this.#id);
       if (released !== undefined) await this.release({ key, revision: released }, limits);
       response = await this.#put(this.#value, limits);
     } finally {
@@ -131,7 +135,7 @@ export class Queue {
    * Releases a position if it still exists. It never deletes a later one, so it is safe to retry.
    */
   async release(position: QueuePosition, call: CallOptions): Promise<ResponseHeader> {
-    const finish = this.#strays?.startRelease(position.key, position.revision);
+    const finish = this.#strays?.startRelease(keyId(this.#session.space, position.key), position.revision);
     const { header } = await this.#session.space.kv.txn(
       { compare: [isHeld(position)], success: [op.delete(position.key)] },
       { ...call, retry: 'always' },
@@ -139,6 +143,24 @@ export class Queue {
     finish?.();
     this.#leave(position);
     return header;
+  }
+
+  /**
+   * Releases a held position, and ends the caller's turn. If the release fails, the next caller or
+   * the session completes it.
+   */
+  async handOver(position: QueuePosition, turn: Turn | undefined, limits: Limits): Promise<ResponseHeader> {
+    const { space } = this.#session;
+    // An aborted signal prevents the request, and the next caller must still not adopt the position.
+    this.#strays?.startRelease(keyId(space, position.key), position.revision);
+    turn?.end();
+    try {
+      return await within(space, limits, (signal) => this.release(position, { signal }));
+    } catch (error) {
+      this.#strays?.suspect(this.#session, this.key, this.#value);
+      this.#leave(position);
+      throw error;
+    }
   }
 
   /**
@@ -155,6 +177,10 @@ export class Queue {
       this.#strays?.suspect(this.#session, this.key, this.#value);
     }
     this.#leave(position);
+  }
+
+  get #id(): string {
+    return keyId(this.#session.space, this.key);
   }
 
   /** Creates the key unless it exists. This is idempotent, so it is retried after any outage. */
@@ -183,7 +209,7 @@ export class Queue {
   /** Stops using the key, unless a concurrent `enqueue` may have created it again. */
   #leave(position: QueuePosition | undefined): void {
     const isLatest = this.#position === undefined || this.#position.revision === position?.revision;
-    if (isLatest && this.#enqueuing === 0) this.#strays?.leave(this.key, this);
+    if (isLatest && this.#enqueuing === 0) this.#strays?.leave(this.#id, this);
   }
 
   /**

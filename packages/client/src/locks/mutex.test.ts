@@ -1,6 +1,6 @@
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
-import { Deferred, SeededRandom } from '@quorate/base';
+import { Deferred, SeededRandom, sleep } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
@@ -276,6 +276,97 @@ describe('Mutex', () => {
     await mutexes[0]!.unlock();
     await clock.run(1);
     expect(next.state).toBe('held');
+  });
+
+  describe.each(['one object', 'one session', 'one lease', 'one key through a namespace'])(
+    'callers of %s',
+    (shared) => {
+      async function callers() {
+        const cluster = new MiniCluster();
+        const client = cluster.client();
+        const session = await Session.open(client);
+        const first = new Mutex(session, 'ns/lock');
+        const another = async (): Promise<Mutex> => {
+          if (shared === 'one object') return first;
+          if (shared === 'one session') return new Mutex(session, 'ns/lock');
+          const [space, name] = shared === 'one lease' ? [client, 'ns/lock'] : [client.namespace('ns/'), 'lock'];
+          return new Mutex(await Session.open(space, { lease: session.lease }), name);
+        };
+        return { cluster, clock: cluster.clock, session, first, second: await another(), third: await another() };
+      }
+
+      test('hold the lock one at a time, in order, with increasing tokens', async () => {
+        const { cluster, clock, first, second, third } = await callers();
+        const events: string[] = [];
+        const tokens: number[] = [];
+        const use = async (mutex: Mutex, i: number): Promise<void> => {
+          await mutex.lock();
+          events.push(`+${i}`);
+          tokens.push(mutex.token!);
+          await sleep(clock, 100);
+          events.push(`-${i} ${mutex.isHeld}`);
+          await mutex.unlock();
+        };
+        await clock.settle(Promise.all([first, second, third].map(use)));
+        expect(events).toEqual(['+0', '-0 true', '+1', '-1 true', '+2', '-2 true']);
+        expect([tokens[0]! < tokens[1]!, tokens[1]! < tokens[2]!, cluster.state]).toEqual([true, true, {}]);
+      });
+
+      test('give up without releasing the lock of the holder', async () => {
+        const { cluster, clock, first, second, third } = await callers();
+        await first.lock();
+        const abort = new AbortController();
+        const waiters = [second.lock({ signal: abort.signal }), second.lock({ timeoutMs: 50 }), third.lock()].map(
+          watched,
+        );
+        abort.abort(new Error('enough'));
+        await clock.run(100);
+        expect(await second.tryLock()).toBe(false);
+        expect(waiters.map(({ state }) => state)).toEqual(['enough', expect.stringMatching('not acquired'), 'waiting']);
+        expect([first.isHeld, Object.keys(cluster.state)]).toEqual([true, [first.key.toString()]]);
+        await first.unlock();
+        await clock.run(1);
+        expect(waiters[2]!.state).toBe('held');
+      });
+
+      test('get a higher token after an unlock that sent no request', async () => {
+        const { cluster, clock, first, second } = await callers();
+        await first.lock();
+        const token = first.token!;
+        const next = second.lock();
+        await expect(first.unlock({ signal: AbortSignal.abort(new Error('enough')) })).rejects.toThrow('enough');
+        await clock.settle(next);
+        await clock.run(10_000);
+        expect([second.token! > token, Object.keys(cluster.state)]).toEqual([true, [first.key.toString()]]);
+      });
+    },
+  );
+
+  test('an orphaned session keeps the key of its holder, and another session of the lease can take it over', async () => {
+    const { cluster, clock, client, sessions, mutexes } = await setup(1);
+    await mutexes[0]!.lock();
+    const waiter = watched(new Mutex(sessions[0]!, 'lock').lock());
+    sessions[0]!.orphan();
+    await clock.run(1);
+    expect([waiter.state, Object.keys(cluster.state).length]).toEqual(['the session is closed', 1]);
+    expect(await new Mutex(await Session.open(client, { lease: sessions[0]!.lease }), 'lock').tryLock()).toBe(true);
+  });
+
+  test('one name in two namespaces is two locks, also on one lease', async () => {
+    const { client, sessions, mutexes } = await setup(1);
+    await mutexes[0]!.lock();
+    const inside = await Session.open(client.namespace('ns/'), { lease: sessions[0]!.lease });
+    expect(await new Mutex(inside, 'lock').tryLock()).toBe(true);
+  });
+
+  test('completes a failed unlock in the background', async () => {
+    const { cluster, clock, mutexes } = await setup(1);
+    await mutexes[0]!.lock();
+    cluster.network.dropsRequest = (path) => path.endsWith('Txn');
+    await expect(clock.settle(mutexes[0]!.unlock({ timeoutMs: 100 }))).rejects.toThrow('deadline');
+    cluster.network.dropsRequest = () => false;
+    await clock.run(2_000);
+    expect(cluster.state).toEqual({});
   });
 
   test('never has two holders, despite expiring sessions and lost responses', async () => {

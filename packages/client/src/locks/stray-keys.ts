@@ -6,6 +6,7 @@
  */
 import { type Clock, sleep } from '@quorate/base';
 import { compare, op } from '../kv/txn.ts';
+import { keyId } from './key-turns.ts';
 import type { Contender } from './session.ts';
 
 /** TCP gives up on a segment after about this long. */
@@ -20,7 +21,7 @@ interface Suspect {
   sinceMs: number;
 }
 
-/** The keys of one lease. Sessions of one process that have the same lease share them. */
+/** The keys of one lease. Sessions of one process that have the same lease share them. `id` is a {@link keyId}. */
 export class StrayKeys {
   static readonly #byClock = new WeakMap<Clock, Map<bigint, StrayKeys>>();
   static readonly #bySession = new WeakMap<Contender, StrayKeys>();
@@ -55,25 +56,22 @@ export class StrayKeys {
   }
 
   /** Protects a key from deletion until {@link leave}. */
-  use(key: Buffer, user: object): void {
-    const id = key.toString('latin1');
+  use(id: string, user: object): void {
     this.#users.set(id, (this.#users.get(id) ?? new Set()).add(user));
   }
 
-  leave(key: Buffer, user: object): void {
-    const id = key.toString('latin1');
+  leave(id: string, user: object): void {
     const users = this.#users.get(id);
     if (users?.delete(user) === true && users.size === 0) this.#users.delete(id);
   }
 
-  /** Returns the create revision of `key` if a release may still delete it. */
-  unfinishedRelease(key: Buffer): number | undefined {
-    return this.#releases.get(key.toString('latin1'));
+  /** Returns the create revision of the key if a release may still delete it. */
+  unfinishedRelease(id: string): number | undefined {
+    return this.#releases.get(id);
   }
 
   /** Records the start of a release. The returned function records that it was applied. */
-  startRelease(key: Buffer, revision: number): () => void {
-    const id = key.toString('latin1');
+  startRelease(id: string, revision: number): () => void {
     this.#releases.set(id, Math.max(revision, this.#releases.get(id) ?? 0));
     return () => {
       if (this.#releases.get(id) === revision) this.#releases.delete(id);
@@ -82,7 +80,7 @@ export class StrayKeys {
 
   /** Deletes the key whenever it has this value and no user, until the session ends. */
   suspect(session: Contender, key: Buffer, value: Buffer): void {
-    const id = key.toString('latin1');
+    const id = keyId(session.space, key);
     const known = this.#suspects.get(id);
     const suspect = known ?? { values: [], sinceMs: 0 };
     suspect.sinceMs = session.space.clock.nowMs();
@@ -103,7 +101,7 @@ export class StrayKeys {
   }
 
   async #deleteIfStray({ space, done }: Contender, key: Buffer, { values }: Suspect): Promise<void> {
-    const isUsed = (): boolean => this.#users.has(key.toString('latin1'));
+    const isUsed = (): boolean => this.#users.has(keyId(space, key));
     if (isUsed()) return;
     const call = { timeoutMs, signal: done };
     const [kv] = (await space.kv.get(key, {}, call)).kvs;

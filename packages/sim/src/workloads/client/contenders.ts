@@ -90,11 +90,12 @@ export abstract class Contenders extends ClientWorkload {
     }
   }
 
-  /** Returns whether `acquire` succeeded. A contender that gives up must leave the queue. */
+  /** Returns whether `acquire` succeeded. A contender that gives up must leave the queue, unless its key `isShared`. */
   protected async contend(
     actor: Actor,
     session: Session,
     acquire: (limits: Limits) => Promise<unknown>,
+    isShared = false,
   ): Promise<boolean> {
     const limits = this.limits(actor);
     const startRevision = this.context.cluster.truth.lastRevision;
@@ -111,7 +112,7 @@ export abstract class Contenders extends ClientWorkload {
       this.tolerate(error);
       this.log(actor, `gives up: ${error}`);
       // A process that hits a crash point unwinds its stack, but can no longer leave the queue.
-      if (!actor.process.alive) return false;
+      if (!actor.process.alive || isShared) return false;
       if (gaveUp === undefined || !session.isAlive || this.nowMs - gaveUp.atMs > withdrawMs) return false;
       if (this.callFaults.failuresOf(actor.id) > failures) return false;
       const { revision } = gaveUp;

@@ -1,13 +1,23 @@
-/** Contends for locks with `withLock`, `tryWithLock` and `Mutex`, within and across processes. */
+/** Contends for locks with `withLock`, `tryWithLock` and `Mutex`, within and across processes and sessions. */
 import { sleep } from '@quorate/base';
-import { type HeldLock, LeaseLostError, Mutex, op, type Session } from '@quorate/client';
+import { type HeldLock, LeaseLostError, type Limits, Mutex, op, type Session } from '@quorate/client';
 import { chance, pick } from '../../cluster/random.ts';
 import { Aborted, type Actor, promptMs } from './client-workload.ts';
 import { Contenders, type Hold } from './contenders.ts';
 
+interface MutexCaller {
+  readonly actor: Actor;
+  readonly session: Session;
+  readonly name: string;
+  /** Whether other callers use the same session and name. */
+  readonly isShared: boolean;
+}
+
 export class Locks extends Contenders {
   protected override denseStepsLeft = 400;
   #names: readonly string[] = [];
+  /** The latest fencing token of each session. */
+  readonly #tokens = new WeakMap<Session, number>();
 
   override start(): void {
     super.start();
@@ -16,7 +26,7 @@ export class Locks extends Contenders {
     this.spawn('locker', 2 + this.random.below(2), (actor) => {
       for (let i = this.random.below(2); i < 2; i++) this.repeat(actor, 'withLock', () => this.#withLocks(actor));
       if (chance(this.random, 70))
-        this.repeat(actor, 'a mutex', () => this.withSession(actor, (session) => this.#useMutex(actor, session)));
+        this.repeat(actor, 'a mutex', () => this.withSession(actor, (session) => this.#useSession(actor, session)));
     });
     if (this.calm === undefined && this.topology.isRemote && chance(this.random, 25))
       this.spawn('crowd', 1, (actor) => this.#crowd(actor));
@@ -80,15 +90,30 @@ export class Locks extends Contenders {
     while (!lock.signal.aborted && !actor.isClosing()) await sleep(actor.clock, 100);
   }
 
-  async #useMutex(actor: Actor, session: Session): Promise<boolean> {
+  /** Runs one caller, or several that share the session, and some of them the `Mutex` too. */
+  async #useSession(actor: Actor, session: Session): Promise<boolean> {
     const name = pick(this.random, this.#names);
-    const mutex = new Mutex(session, name);
+    const shared = new Mutex(session, name);
+    const count = pick(this.random, [1, 1, 2, 3]);
+    const callers = Array.from({ length: count }, () => {
+      const mutex = chance(this.random, 50) ? shared : new Mutex(session, name);
+      return this.#useMutex({ actor, session, name, isShared: count > 1 }, mutex);
+    });
+    // The session stays open until all of its callers are done.
+    await Promise.allSettled(callers);
+    return (await Promise.all(callers)).includes(true);
+  }
+
+  async #useMutex({ actor, session, name, isShared }: MutexCaller, mutex: Mutex): Promise<boolean> {
     let wasHeld = false;
     do {
       const isTry = chance(this.random, 20);
-      if (!(await this.contend(actor, session, (limits) => (isTry ? mutex.tryLock(limits) : mutex.lock(limits)))))
-        continue;
+      const acquire = (limits: Limits): Promise<unknown> => (isTry ? mutex.tryLock(limits) : mutex.lock(limits));
+      if (!(await this.contend(actor, session, acquire, isShared))) continue;
       const token = mutex.token!;
+      const earlier = this.#tokens.get(session) ?? 0;
+      this.expect(token > earlier, () => `${actor.id} got token ${token} after token ${earlier} of the same session`);
+      this.#tokens.set(session, token);
       const isBelieved = (): boolean => mutex.isHeld && mutex.token === token;
       const hold: Hold = { actor, name, token, isOwner: mutex.isOwner(), isBelieved };
       await this.hold(hold);
