@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { ClosedError, KvError, RpcError, StatusCode } from '@quorate/client';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { captureWarnings, QueueCluster } from './queue/testing/queue-cluster.ts';
 import { Queue } from './queue.ts';
 import { type Run, removeSchedule, type Schedule, type ScheduleOptions, schedule } from './scheduler.ts';
@@ -199,6 +199,16 @@ test('starts after the last time of its expression, and makes up for that run', 
   await clock.run(minuteMs);
   expect(dueTimes).toEqual([new Date('2027-03-01T05:00:00Z')]);
   expect(warnings).toEqual([expect.stringContaining('schedule report has ended')]);
+});
+
+test('takes an empty time zone for UTC, and not for that of the host', async () => {
+  vi.stubEnv('TZ', 'America/Los_Angeles');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const { cluster, clock, start } = setUp();
+  const { report } = start({ cron: '0 3 * * *', timeZone: '' });
+  await clock.run(1_000);
+  expect(report.next?.getUTCHours()).toBe(3);
+  expect(JSON.parse(cluster.state['queue/schedule:report/last-run']!)).toMatchObject({ timeZone: 'UTC' });
 });
 
 test('names a thrown object in its warning', async () => {
