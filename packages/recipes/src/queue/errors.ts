@@ -20,7 +20,7 @@ export class JobCanceledError extends Error {
   }
 }
 
-/** Rejects `Queue.add` with `ifExists: 'reject'` when a job with that id exists. */
+/** Rejects `Queue.add` with `ifExists: 'reject'` when a waiting or active job has that id. */
 export class DuplicateJobError extends Error {
   readonly id: string;
 

@@ -44,6 +44,11 @@ export interface Failure {
   readonly conditions?: readonly Compare[];
 }
 
+/** How to requeue a job without using up an attempt. */
+export interface Release extends Pick<Failure, 'worker' | 'conditions'> {
+  readonly delayMs?: number | undefined;
+}
+
 /** `stale`: the failure was not recorded, because the claim had ended. */
 export type FailureResult = 'requeued' | 'dead' | 'stale';
 
@@ -84,7 +89,7 @@ export class JobStore<Data> {
     const keys = this.#keys;
     const activeKey = keys.active(worker, id);
     // Identifies this claim if the response is lost.
-    const nonce = encodeClaim(++this.#claimCount, this.#db.clock.wallMs());
+    const nonce = encodeClaim(++this.#claimCount, this.#db.clock.wallMs(), false);
     const readRecord = op.get(keys.job(id));
     const result = await this.#write(id, {
       compare: [...this.#isClaimable(key), compare.version(keys.worker(worker), '>', 0)],
@@ -126,6 +131,14 @@ export class JobStore<Data> {
     const id = record.key.toString().slice(this.#keys.list('job').length);
     const guard = compare.modRevision(record.key, '=', record.modRevision);
     return this.#toClaim(record, { id, key: this.#keys.held(id), token, guard });
+  }
+
+  /** Records that the handler of a tracked claim is about to start. Resolves with false if the claim has ended. */
+  async confirm({ id, key, guard }: Claim<Data>): Promise<boolean> {
+    const keys = this.#keys;
+    const isAlive = compare.version(keys.worker(keys.parseActive(key).worker), '>', 0);
+    const value = encodeClaim(++this.#claimCount, this.#db.clock.wallMs(), true);
+    return (await this.#write(id, { compare: [guard, isAlive], success: [op.put(key, value)] })).succeeded;
   }
 
   /** Protects an untracked claim from recovery for as long as the lease lives. */
@@ -228,13 +241,13 @@ export class JobStore<Data> {
   async fail(claim: Claim<Data>, failure: Failure): Promise<FailureResult> {
     const { error } = failure;
     const failed = { ...storedJobOf(claim), failed: claim.stored.failed + 1 };
-    const { atMs } = error;
+    const { atMs, crashes } = error;
     const message = error.message.slice(0, shortMessageLength);
     // The record must fit into one request. Only a job that was added without padding, just below
     // the size limit, can need the last variant.
     const variants: StoredJob<unknown>[] = [
       { ...failed, error },
-      { ...failed, error: { message, atMs } },
+      { ...failed, error: { message, atMs, crashes } },
       { ...failed, data: null, attempts: 0, error: { message: `${message} (job data too large to keep)`, atMs } },
     ];
     for (const variant of variants.slice(0, -1)) {
@@ -251,14 +264,14 @@ export class JobStore<Data> {
    * Requeues a job without using up an attempt: after a delay, or else at its former position.
    * Resolves with false if the claim had ended.
    */
-  async release(claim: Claim<Data>, delayMs?: number, conditions: readonly Compare[] = []): Promise<boolean> {
+  async release(claim: Claim<Data>, { delayMs, worker = '', conditions = [] }: Release): Promise<boolean> {
     const { id, stored } = claim;
     const nowMicros = this.#db.clock.wallMs() * 1_000;
     const formerMicros = this.#keys.parseIndex(stored.place)?.atMicros ?? nowMicros;
     const atMicros = delayMs === undefined ? formerMicros : nowMicros + delayMs * 1_000;
     const place = this.#keys.index({ state: delayMs ? 'delayed' : 'ready', priority: stored.priority, atMicros, id });
     const record = JSON.stringify({ ...storedJobOf(claim), place });
-    const success = [...this.#endOps(claim), op.put(this.#keys.job(id), record), op.put(place, '')];
+    const success = [...this.#endOps(claim), op.put(this.#keys.job(id), record), op.put(place, worker)];
     return (await this.#requeue(claim, { compare: [...this.#isRewritable(claim), ...conditions], success })).succeeded;
   }
 

@@ -39,6 +39,8 @@ export interface JobError {
   readonly cause?: JobErrorCause | undefined;
   /** When the attempt failed, in milliseconds since the Unix epoch. */
   readonly atMs: number;
+  /** Set if the worker died: the number of consecutive attempts that ended that way. A snooze clears it. */
+  readonly crashes?: number | undefined;
 }
 
 /** The JSON value of `job/ID` and `dead/ID`. Workers preserve fields that they do not know. */
@@ -96,9 +98,17 @@ export function decodeJob<Data>(text: string): DecodedJob<Data> {
   return { stored, isValid: false };
 }
 
-/** Returns the value of a key under `active/`. `sequence` makes it unique among a worker's claims. */
-export function encodeClaim(sequence: number, claimedAtMs: number): string {
-  return `${sequence}@${Math.floor(claimedAtMs)}`;
+/**
+ * Returns the value of a key under `active/`. `sequence`, which starts at 1, makes it unique among a
+ * worker's claims. A leading zero says that the worker has not confirmed the start of the attempt.
+ */
+export function encodeClaim(sequence: number, claimedAtMs: number, isConfirmed: boolean): string {
+  return `${isConfirmed ? '' : '0'}${sequence}@${Math.floor(claimedAtMs)}`;
+}
+
+/** The claims of 0.17.0 and earlier count as confirmed, because their workers start every job that they claim. */
+export function isClaimConfirmed(text: string): boolean {
+  return !text.startsWith('0');
 }
 
 /** Returns when a job was claimed, given the value of its active key. The keys of 0.12.0 and earlier lack that. */

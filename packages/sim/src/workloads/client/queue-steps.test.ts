@@ -7,8 +7,8 @@ import { wrongQueueStep } from './queue-steps.ts';
 type Writes = Record<string, string | undefined>;
 
 const nowMs = 1_000;
-const record = (data: string, failed: number, message = 'failed'): string =>
-  JSON.stringify({ data, failed, error: { message } });
+const record = (data: string, failed: number, message = 'failed', crashes?: number): string =>
+  JSON.stringify({ data, failed, error: { message, crashes } });
 const claimed = { 'job/a': record('x', 0), 'active/w/a': '' };
 const requeued = (job: string): Writes => ({ 'active/w/a': undefined, 'job/a': job });
 const kept = (untilMs: number): Writes => ({ 'result/a': '', [`expiry/${untilMs * 1_000}-a`]: 'result/a' });
@@ -28,7 +28,8 @@ function apply(history: KeyHistory, writes: Writes, revision: number): KeyChange
 test.for<[violation: string | undefined, before: Writes, step: Writes]>([
   [undefined, { 'worker/w': '' }, { 'active/w/a': '' }],
   ['job a was claimed by an unregistered worker', {}, { 'active/w/a': '' }],
-  [undefined, claimed, requeued(record('x', 1, 'worker w died'))],
+  [undefined, claimed, requeued(record('x', 1, 'worker w died', 1))],
+  ['the crash of job a was not counted', claimed, requeued(record('x', 1, 'worker w died'))],
   ['the record of job a was replaced by that of an earlier job', claimed, requeued(record('y', 1))],
   ['the failures of job a went from 0 to 2', claimed, requeued(record('x', 2))],
   ['job a was taken from a live worker', { ...claimed, 'worker/w': '' }, requeued(record('x', 1, 'worker w died'))],

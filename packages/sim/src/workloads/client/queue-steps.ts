@@ -2,10 +2,10 @@
 import type { KeyChange, KeyHistory } from './key-history.ts';
 import { queuePrefix } from './queue-index.ts';
 
-interface JobRecord {
+export interface JobRecord {
   readonly data: string;
   readonly failed: number;
-  readonly error?: { readonly message: string };
+  readonly error?: { readonly message: string; readonly crashes?: number };
 }
 
 /** Returns the rule that the latest revision of `history`, with these changes, violates. */
@@ -41,7 +41,11 @@ function wrongClaimStep(
     return `the failures of job ${id} went from ${before.failed} to ${after.failed}`;
   const isRecovered = after.error?.message === `worker ${worker} died`;
   if (isRecovered && isRegistered) return `job ${id} was taken from a live worker`;
-  return isRecovered && after.failed === before.failed ? `the crash of job ${id} used no attempt` : undefined;
+  if (!isRecovered) return undefined;
+  if (after.failed === before.failed) return `the crash of job ${id} used no attempt`;
+  return after.error?.crashes === (before.error?.crashes ?? 0) + 1
+    ? undefined
+    : `the crash of job ${id} was not counted`;
 }
 
 /** Only a later job with the same ID may delete a result before its time. */

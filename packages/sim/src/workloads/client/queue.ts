@@ -1,11 +1,13 @@
 /**
  * Producers, workers and an operator of a job queue. One call adds one job, no job is lost, an
  * attempt has one worker at a time, guarded effects happen exactly once, and attempts, delays and
- * backoff are kept.
+ * backoff are kept. A new job is merged only into one that is waiting or active, and a job that
+ * keeps crashing its process uses up no other interrupted job's last attempt.
  */
 import { sleep } from '@quorate/base';
 import { op } from '@quorate/client';
 import {
+  type AddOptions,
   DuplicateJobError,
   type Job,
   type JobCompletion,
@@ -22,7 +24,7 @@ import type { KeyChange } from './key-history.ts';
 import { steadyLoad } from './load-shape.ts';
 import { completedPrefix, wrongHistoryStep } from './queue-history.ts';
 import { dataOf, describeCounts, isPaused, QueueIndex, queuePrefix } from './queue-index.ts';
-import { wrongQueueStep } from './queue-steps.ts';
+import { type JobRecord, wrongQueueStep } from './queue-steps.ts';
 import { startStubWorker } from './stub-worker.ts';
 
 /** What is known about the job of one call. */
@@ -36,6 +38,10 @@ interface Tracked {
   readonly attemptTimeoutMs?: number | undefined;
   /** Whether it starts as the claim of a stub worker, whose crash uses up an attempt. */
   readonly isStub?: boolean;
+  /** Whether its handler crashes the process. */
+  readonly isCrashing?: boolean;
+  /** How often it has done so while it had its claim, since it was stored. */
+  crashCount?: number;
   readonly runs: Run[];
   /** The revision at which it was stored, or last moved out of the dead-letter queue. */
   addedRevision?: number;
@@ -87,6 +93,10 @@ export class Jobs extends ClientWorkload {
   readonly #workers = new Set<OpenWorker>();
   /** The IDs that the operator has tried to remove. */
   readonly #removing = new Set<string>();
+  /** The IDs that the operator has tried to retry. */
+  readonly #retrying = new Set<string>();
+  /** For each worker that a job has crashed although it was a suspect already, that job. */
+  readonly #culprits = new Map<string, Tracked>();
   /** The claims whose end was reported to a listener, and whether by the recovery of a job. */
   readonly #reported = new Map<string, boolean>();
   /** The processes that have not closed their last worker. */
@@ -94,6 +104,8 @@ export class Jobs extends ClientWorkload {
   readonly #recovered = this.sometimes('a job is recovered from a dead worker', 10);
   readonly #retried = this.sometimes('a dead job is retried', 3);
   readonly #reused = this.sometimes('an ID is used again', 5);
+  readonly #replaced = this.sometimes('a new job replaces a dead one', 3);
+  readonly #crashedAgain = this.sometimes('a job crashes its process again', 5);
   readonly #expired = this.sometimes('a result expires', 3);
   readonly #overlapped = this.sometimes('a worker dies before the jobs of another are recovered', 10);
   readonly #trimmed = this.sometimes('a completed job is deleted', 10);
@@ -108,6 +120,8 @@ export class Jobs extends ClientWorkload {
     reuse: pick(this.random, [15, 50]),
     close: pick(this.random, [3, 15, 50]),
   };
+  /** Each crash takes seconds to recover from, so a seed has few such jobs. */
+  #crashingJobsLeft = this.calm === undefined ? pick(this.random, [0, 1, 2]) : 0;
   /** When a job was last claimed, or the queue paused or resumed. */
   #busyMs = Number.NEGATIVE_INFINITY;
   /** Whether handlers keep their slots, until all workers are full. */
@@ -188,18 +202,12 @@ export class Jobs extends ClientWorkload {
       ...(keepsResult && { keepResultMs }),
     };
     const traits = { isAtomic: chance(random, 50), attemptTimeoutMs: options.attemptTimeoutMs };
-    const job: Tracked = { name, ...retries, ...traits, dueMs: this.nowMs + delayMs, runs: [] };
+    const isCrashing = this.phase === 'faults' && chance(random, 30) && this.#crashingJobsLeft-- > 0;
+    const job: Tracked = { name, ...retries, ...traits, isCrashing, dueMs: this.nowMs + delayMs, runs: [] };
     this.#jobs.set(name, job);
     if (usedId !== undefined) {
-      try {
-        await queue.add(name, { ...options, ...this.limits(actor), id: usedId, ifExists: 'reject' });
-        this.#reused();
-      } catch (error) {
-        if (!(error instanceof DuplicateJobError)) throw error;
-        job.isDuplicate = true;
-        this.expect(job.id === undefined, () => `job ${name} was added, but rejected as a duplicate`);
-        return;
-      }
+      if (!(await this.#addWithUsedId(actor, queue, job, { ...options, id: usedId }))) return;
+      this.#reused();
     } else if (chance(random, 10)) await queue.addAll([name], { ...this.limits(actor), optionsFor: () => options });
     else if (chance(random, 20))
       await actor.space.kv.txn({ success: [...queue.prepare(name, options).ops] }, { retry: 'always' });
@@ -207,6 +215,31 @@ export class Jobs extends ClientWorkload {
     this.log(actor, `adds job ${name}`);
     this.expect(job.id !== undefined, () => `job ${name} was acknowledged, but not stored`);
     if (keepsResult && keepResultMs === longKeepMs) this.runIn(actor, () => this.#checkResult(queue, job));
+  }
+
+  /** Resolves with false if the job was merged into another one. */
+  async #addWithUsedId(actor: Actor, queue: Queue<string>, job: Tracked, options: AddOptions): Promise<boolean> {
+    const { name } = job;
+    const { changes, live } = this.history;
+    const key = recordPrefix + options.id;
+    const [wasInUse, changeCount] = [live.has(key), changes.length];
+    const method = pick(this.random, ['add', 'add', 'addAll', 'prepare'] as const);
+    try {
+      if (method === 'add') await queue.add(name, { ...options, ...this.limits(actor), ifExists: 'reject' });
+      else if (method === 'addAll') await queue.addAll([name], { ...this.limits(actor), optionsFor: () => options });
+      else {
+        const { ops } = queue.prepare(name, { ...options, ifExists: 'skip' });
+        await actor.space.kv.txn({ success: [...ops] }, { retry: 'always' });
+      }
+      if (method === 'add' || job.id !== undefined) return true;
+    } catch (error) {
+      if (!(error instanceof DuplicateJobError)) throw error;
+      job.isDuplicate = true;
+      this.expect(job.id === undefined, () => `job ${name} was added, but rejected as a duplicate`);
+    }
+    const isMerged = wasInUse || changes.slice(changeCount).some((change) => change.key === key);
+    this.expect(isMerged, () => `job ${name} was dropped, although no job with its ID was waiting or active`);
+    return false;
   }
 
   async #checkResult(queue: Queue<string>, job: Tracked): Promise<void> {
@@ -263,6 +296,7 @@ export class Jobs extends ClientWorkload {
   async #retryDead(actor: Actor, queue: Queue<string>): Promise<void> {
     for await (const { id, data } of queue.dead({ ...this.limits(actor), limit: 2 })) {
       this.expect(this.#jobs.get(data)!.wasDead === true, () => `job ${data} is listed as dead, but never was`);
+      this.#retrying.add(id);
       await queue.retry(id, this.limits(actor));
     }
   }
@@ -389,6 +423,7 @@ export class Jobs extends ClientWorkload {
     this.#checkStart(tracked, run);
     tracked.runs.push(run);
     this.#recovered(tracked.runs.some((earlier) => !earlier.actor.process.alive && earlier.state === 'running'));
+    if (tracked.isCrashing) await this.#crash(tracked, run);
     const timeoutAtMs = this.nowMs + (tracked.attemptTimeoutMs ?? Number.POSITIVE_INFINITY) + timerSlackMs;
     const startedMs = this.nowMs;
     const isLong = this.phase === 'faults' && chance(this.random, this.#isDeep ? 5 : 20);
@@ -410,6 +445,23 @@ export class Jobs extends ClientWorkload {
       await actor.space.kv.txn({ compare: [job.isOwner()], success }, { retry: 'always' });
     }
     return job.data;
+  }
+
+  /** Crashes the process, immediately or after other jobs have started, unless the attempt is over by then. */
+  async #crash(tracked: Tracked, { actor, job }: Run): Promise<void> {
+    if (chance(this.random, 50)) await this.rest(actor, 300);
+    const claim = this.history
+      .under(claimPrefix)
+      .find(({ createRevision, key }) => createRevision === job.token && key.endsWith(`/${job.id}`));
+    if (claim === undefined || job.signal.aborted || !actor.app.isTarget || this.#isFilling || this.#isOver) return;
+    const count = (tracked.crashCount ?? 0) + 1;
+    tracked.crashCount = count;
+    this.expect(count <= tracked.attempts, () => `job ${tracked.name} crashes more processes than it has attempts`);
+    const wasSuspect = isSuspect(this.history.live.get(recordPrefix + job.id)!);
+    this.#crashedAgain(wasSuspect);
+    if (wasSuspect) this.#culprits.set(claim.key.split('/')[3]!, tracked);
+    this.strike(actor, 'crashes');
+    await new Promise(() => {});
   }
 
   #checkStart(job: Tracked, run: Run): void {
@@ -489,11 +541,15 @@ export class Jobs extends ClientWorkload {
     if (!key.startsWith(recordPrefix) || (value !== undefined && previous !== undefined)) return;
     const job = this.#jobs.get(dataOf(previous ?? change))!;
     if (value !== undefined) {
-      const isRetry = job.end === 'dead' && together.some((other) => other.key === `${queuePrefix}dead/${job.id}`);
+      const id = key.slice(recordPrefix.length);
+      const wasDead = together.some((other) => other.key === `${queuePrefix}dead/${id}`);
+      const isRetry = wasDead && job.end === 'dead' && this.#retrying.has(id);
       this.#retried(isRetry);
+      this.#replaced(wasDead && !isRetry);
       this.expect(job.id === undefined || isRetry, () => `job ${job.name} was added twice`);
       this.expect(job.isDuplicate !== true, () => `job ${job.name} was added, but rejected as a duplicate`);
-      job.id = key.slice(recordPrefix.length);
+      job.id = id;
+      job.crashCount = 0;
       job.addedRevision = change.revision;
       job.end = undefined;
       return;
@@ -509,7 +565,10 @@ export class Jobs extends ClientWorkload {
     this.context.tally(`${job.end} jobs`);
     if (dead !== undefined) {
       job.wasDead = true;
-      const { failed } = JSON.parse(dead.value!) as { failed: number };
+      const { failed, error } = JSON.parse(dead.value!) as JobRecord;
+      const culprit = this.#culprits.get(/^worker (.+) died$/.exec(error!.message)?.[1] ?? '') ?? job;
+      const isVictim = culprit !== job && isSuspect(previous!);
+      this.expect(!isVictim, () => `job ${job.name} is dead, because job ${culprit.name} crashed its process again`);
       const isFinal = job.runs.some((run) => run.isUnrecoverable === true && run.job.attempt === failed);
       const isExhausted = failed === job.attempts;
       this.expect(isFinal || isExhausted, () => `job ${job.name} is dead after ${failed} of ${job.attempts} attempts`);
@@ -535,6 +594,10 @@ export class Jobs extends ClientWorkload {
       !this.#liveWorkers().includes(open!);
     this.expectWithin(trimPauseMs + 2 * promptMs, isTrimmed, 'deleting the oldest completed jobs');
   }
+}
+
+function isSuspect({ value }: KeyChange): boolean {
+  return (JSON.parse(value!) as JobRecord).error?.crashes !== undefined;
 }
 
 function latestOf(runs: readonly Run[]): Run | undefined {
