@@ -117,6 +117,9 @@ test(`${rounds} restores match the ledger (seed ${seed})`, { timeout: 1_800_000 
     await Promise.all([crashRecorder().then(crashRecorder), crashMember()]);
     isLoaded = false;
     await Promise.all(load);
+    // This puts an access file at the checkpoint. Otherwise the recorder may last have confirmed the users
+    // before it, and a restore rightly warns that the next round's changes could precede it.
+    await ledger.changeUser(`user${random.below(5)}`);
     const { revision } = (await acknowledged(() => client.kv.get('any'))).header;
     checkpoints.push({ revision, keys: new Map(ledger.keys), users: new Map(ledger.users) });
     await waitFor('the recorder', 120_000, async () => {
