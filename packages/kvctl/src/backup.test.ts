@@ -13,6 +13,11 @@ describe('backup rejects', () => {
     ['run', 'backup run takes one argument, the backup directory'],
     ['run a b', 'backup run takes one argument, the backup directory'],
     ['run a --full-every 0s', '--full-every must be more than 0'],
+    [
+      'run a --keep 6m',
+      'invalid argument "6m" for "--keep" flag: 6m is ambiguous; use 186d for months, or 6m0s for minutes',
+    ],
+    ['run a --keep 7d --full-every 0d', '--full-every must be more than 0'],
     ['run a --keep -1h', '--keep must not be negative'],
     [`list ${directory}/nowhere`, `${directory}/nowhere: there is no such directory`],
     [`verify ${directory}`, 'there is no full backup in this directory'],

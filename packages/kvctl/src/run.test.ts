@@ -416,6 +416,15 @@ describe('del', () => {
     expect(requests[0]!.atMs).toBe(2_000);
   });
 
+  test.each(['--prefix', '--from-key'])(
+    'del %s warns and waits before deleting all keys, except with --range',
+    async (flag) => {
+      const { stderr, requests } = await cluster().run(['del', flag, '']);
+      expect([stderr, requests[0]!.atMs]).toEqual([warning.replace(/Keys between .* will/, 'All keys will'), 2_000]);
+      expect(await cluster().run(['del', flag, '', '--range'])).toMatchObject({ code: 0, stderr: '', tookMs: 0 });
+    },
+  );
+
   test('del does not wait with --range, or for a single key or a prefix', async () => {
     for (const line of ['del a c --range', 'del a', 'del a --prefix', 'del a --from-key']) {
       expect(await cluster().run(line)).toMatchObject({ code: 0, stderr: '', tookMs: 0 });

@@ -172,7 +172,7 @@ export const client: readonly Bug[] = [
     {
       id: 'sweep-deletes-held-lock',
       fault: 'The cleanup after a delayed request deletes the key of a lock that is held.',
-      from: "this.#users.has(keyId(space, key))",
+      from: 'this.#users.has(keyId(space, key))',
       to: 'false',
     },
     {

@@ -48,6 +48,20 @@ describe('staged directory', { timeout: 60_000 }, () => {
     expect(tree()).toEqual(['deep', 'deep/m1', 'deep/m1/db', 'deep/m1/wal', 'deep/m1/wal/segment', 'deep/m1/zz']);
   });
 
+  test('gives a new target and its new parents to the owner of the directory that contains them', async () => {
+    if (isRoot) chownSync(root, 1234, 1235);
+    const { uid, gid } = statSync(root);
+    const built = await stageDirectory(join(root, 'very', 'deep', 'm1'), 'data-dir');
+    fill(built.staging);
+    await built.publish('db');
+    expect(tree().map((path) => statSync(join(root, path)))).toMatchObject(Array(7).fill({ uid, gid }));
+  });
+
+  test.each(['~/m1', 'a/$DATA'])('rejects the unexpanded path %s, and creates nothing', async (path) => {
+    await expect(stageDirectory(join(root, path), 'data-dir')).rejects.toThrow('was not expanded');
+    expect(tree()).toEqual([]);
+  });
+
   test('keeps an existing empty target, which may be a mount point, and gives the files to its owner', async () => {
     const target = join(root, 'm1');
     mkdirSync(target);

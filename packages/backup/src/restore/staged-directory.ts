@@ -3,7 +3,7 @@
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { isMacMetadata, StorageError } from '@quorate/base';
-import { nodeClock } from '@quorate/base/node';
+import { inheritOwner, nodeClock } from '@quorate/base/node';
 import {
   acquireExistingDataDir,
   chownTree,
@@ -11,6 +11,7 @@ import {
   makeDirectory,
   ownershipNames,
   reasonOf,
+  refuseUnexpanded,
   syncDirectory,
   syncName,
 } from '@quorate/runtime';
@@ -36,7 +37,8 @@ export interface StagedDirectory {
  * Stages a directory for `path`, which must be absent or empty. `flag` names it in error messages.
  * Rejects with StartError, without changing anything, if it is not empty or another restore is
  * running or crashed there, and with StorageError if another process has locked it. An existing
- * directory stays locked until publish or discard, and the new files are given to its owner.
+ * directory stays locked until publish or discard, and the new files are given to its owner. Root
+ * gives a new directory to the owner of its parent.
  */
 export async function stageDirectory(path: string, flag: string): Promise<StagedDirectory> {
   const target = resolve(path);
@@ -46,7 +48,10 @@ export async function stageDirectory(path: string, flag: string): Promise<Staged
   try {
     // Check again under the lock: another process may have just released the directory.
     if (exists) await isEmptyDirectory(path, flag);
-    await attempt(flag, () => makeDirectory(dirname(staging)));
+    await attempt(flag, async () => {
+      refuseUnexpanded(target);
+      await makeDirectory(dirname(staging), inheritOwner);
+    });
     await makeStaging(staging, flag);
   } catch (error) {
     await owned?.release();
@@ -55,7 +60,8 @@ export async function stageDirectory(path: string, flag: string): Promise<Staged
   let isPublished = false;
   const publish = async (last?: string): Promise<void> => {
     owned?.pinned.check();
-    if (exists) await chownTree(await stat(target), staging);
+    if (!exists) inheritOwner(staging);
+    await chownTree(await stat(exists ? target : staging), staging);
     await syncDirectory(staging);
     if (!exists) {
       await rename(staging, target);

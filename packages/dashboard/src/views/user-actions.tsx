@@ -5,7 +5,7 @@ import { fromText, prefixRange, toBase64 } from '../text/bytes.ts';
 import { commandLine } from '../text/shell.ts';
 import { marked, plain } from '../text/visible.ts';
 import type { Permission } from './permissions.ts';
-import { rangeOf } from './permissions.ts';
+import { rangeOf, revokeCommand } from './permissions.ts';
 
 const nameField = (label: string): Field => ({ name: 'name', label });
 const passwordField: Field = { name: 'password', label: 'Password', kind: 'password' };
@@ -137,14 +137,14 @@ export function grantKeys(role: string): Action {
 }
 
 export function revokeKeys(role: string, permission: Permission): Action {
-  const { key, isPrefix } = rangeOf(permission);
+  const { key } = rangeOf(permission);
   const what = key === '' ? 'all keys' : plain(key);
   return {
     title: `Revoke access to ${what} from ${role}`,
     verb: 'Revoke',
     isDestructive: true,
     effect: () => <p>This takes effect immediately for all users with the role.</p>,
-    command: () => commandLine(`kvctl role revoke-permission${isPrefix ? ' --prefix=true' : ''}`, fromText(role), key),
+    command: () => revokeCommand(role, permission),
     run: async () => {
       const { key: start = toBase64(''), range_end = '' } = permission;
       await call('auth/role/revoke', { role, key: start, range_end });

@@ -8,7 +8,8 @@ import { booleanFlag, durationFlag } from '../flags.ts';
 import { untilInterrupted } from '../interrupt.ts';
 import type { Terminal } from '../io.ts';
 import { withSession } from '../session.ts';
-import { fromText } from '../text/bytes.ts';
+import { type ByteString, fromText } from '../text/bytes.ts';
+import { parseLongDurationMs } from '../text/duration.ts';
 import { formatSize } from '../text/size.ts';
 import { directoryOf } from './backup-directory.ts';
 
@@ -19,11 +20,17 @@ export const runCommand: Command = command({
   usage: '<directory>',
   summary: 'Keeps a full backup and every change since, until it is stopped',
   flags: {
-    fullEvery: durationFlag({ value: 24 * hourMs, help: 'interval between full backups' }),
-    keep: durationFlag({
-      value: 7 * 24 * hourMs,
-      help: 'retention period; files needed only for older states are deleted (0: keep everything)',
-    }),
+    fullEvery: {
+      ...durationFlag({ value: 24 * hourMs, help: 'interval between full backups, such as 12h or 1d' }),
+      parse: parseLongDurationMs,
+    },
+    keep: {
+      ...durationFlag({
+        value: 7 * 24 * hourMs,
+        help: 'retention period, such as 36h or 30d; files needed only for older states are deleted (0: keep everything)',
+      }),
+      parse: parseRetentionMs,
+    },
     once: booleanFlag({ help: 'exit after recording up to the current revision, for cron' }),
   },
   more: `Changes of keys reach the directory within a second, and those of users, roles and authentication within about 10 seconds. The
@@ -64,6 +71,12 @@ Example:
     });
   },
 });
+
+/** Rejects `6m`, which would delete within minutes what may be meant to last for months. */
+function parseRetentionMs(text: ByteString): number {
+  if (!/^[1-9]\d*m$/.test(text)) return parseLongDurationMs(text);
+  throw new Error(`${text} is ambiguous; use ${Number.parseInt(text, 10) * 31}d for months, or ${text}0s for minutes`);
+}
 
 /** Creates and locks the directory. Two recorders in one directory would mix their files. */
 async function lockDirectory(path: string, { io }: Terminal) {

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { fromText } from './bytes.ts';
-import { formatDuration, parseDurationMs } from './duration.ts';
+import { formatDuration, parseDurationMs, parseLongDurationMs } from './duration.ts';
 
 describe('durations', () => {
   test('parses a duration from raw bytes, and quotes them in errors', () => {
@@ -31,4 +31,10 @@ describe('durations', () => {
       }),
     );
   });
+});
+
+test('a long duration can start with days', () => {
+  const hours = ['7d', '1.5d', '1d12h', '2h', '0'].map((text) => parseLongDurationMs(text) / 3_600_000);
+  expect(hours).toEqual([168, 36, 36, 2, 0]);
+  for (const text of ['d', '1d2', '1d-2h', '1w']) expect(() => parseLongDurationMs(text)).toThrow('duration');
 });

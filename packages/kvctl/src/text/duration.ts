@@ -8,6 +8,12 @@ export function parseDurationMs(text: ByteString): number {
   return parseGoDuration(toText(text), (part) => quote(fromText(part)));
 }
 
+/** Like {@link parseDurationMs}, but also accepts leading days of 24 hours, as in `7d` or `1d12h`. */
+export function parseLongDurationMs(text: ByteString): number {
+  const [, days, rest] = /^(\d+(?:\.\d+)?)d(\d.*)?$/.exec(text) ?? [];
+  return days === undefined ? parseDurationMs(text) : Number(days) * 86_400_000 + parseDurationMs(rest ?? '0');
+}
+
 /** Formats a duration like Go, rounded to nanoseconds: `2.275125ms`, `1m30s`, `0s`. */
 export function formatDuration(ms: number): ByteString {
   const nanos = Math.round(Math.abs(ms) * 1e6);
