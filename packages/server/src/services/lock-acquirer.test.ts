@@ -25,7 +25,12 @@ class Call {
       <Args extends unknown[], Result>(send: (...args: Args) => Promise<Result>) =>
       (...args: Args): Promise<Result> =>
         pause().then(() => send(...args).finally(pause));
-    const kv = { get: gated(client.kv.get.bind(client.kv)), txn: gated(client.kv.txn.bind(client.kv)) };
+    const { storeReplacement } = client.kv;
+    const kv = {
+      get: gated(client.kv.get.bind(client.kv)),
+      txn: gated(client.kv.txn.bind(client.kv)),
+      storeReplacement,
+    };
     const space = { kv, clock: client.clock, watch: client.watch.bind(client) } as unknown as Space;
     const contender = { space, lease, done: this.#canceled.signal, isAlive: true, waitsForAnyKey: true };
     acquirer.acquire(contender, name, value === undefined ? undefined : Buffer.from(value)).then(

@@ -139,9 +139,12 @@ async function renewDuringFullDisks(cluster: SimCluster, random: Random): Promis
   for (const { conditions } of cluster.members) conditions.isDiskFull = true;
   void requests.send(leader, services.kv.methods.put, { key: Buffer.from('full-disks/probe') });
   await scheduler.sleep(logUniform(random, 500, 5_000));
-  await cluster.retry(`a renewal on ${follower.name} while all disks are full`, () =>
-    requests.send(follower, leaseKeepAlive, { id }),
-  );
+  // A leader that cannot apply a committed entry renews no lease, not even for its own callers.
+  const { error } = await requests.send(leader, leaseKeepAlive, { id });
+  if (error === undefined)
+    await cluster.retry(`a renewal on ${follower.name} while all disks are full`, () =>
+      requests.send(follower, leaseKeepAlive, { id }),
+    );
 
   for (const { conditions } of cluster.members) conditions.isDiskFull = false;
   await cluster.retry('a put after the disks were full', () =>
