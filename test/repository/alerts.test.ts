@@ -119,6 +119,8 @@ const failures: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   QueueBacklogGrowing: { 'quorate_queue_oldest_waiting_seconds{queue="mails"}': '0+30x60' },
   ScheduleFailing: { 'quorate_schedule_failed_runs{schedule="report"}': '1x60' },
   StandbyRoleFree: { 'standby_free_roles{group="web"}': '1x60' },
+  StandbyNoActiveHost: { 'standby_active{group="cut-off"}': '0x60', 'standby_free_roles{group="cut-off"}': '0x60' },
+  StandbyHostBlocked: { 'standby_members{group="web",condition="blocked"}': '1x60' },
   StandbyMemberFails: { 'standby_members{group="web",condition="unavailable"}': '1x60' },
   StandbyNoSpare: { 'standby_members{group="alone",condition="standby"}': '0x60' },
   StandbyMachineSilent: { 'standby_active{group="web"}': '1x10' },

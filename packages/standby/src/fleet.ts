@@ -10,7 +10,7 @@ import { overviewOf, type StandbyOverview } from './overview.ts';
 import { candidatesOf } from './ranking.ts';
 import { defaultSettings } from './settings.ts';
 import { statusOf } from './status.ts';
-import { absenceText, StandbyOperationError } from './switchover.ts';
+import { absenceText, blockedText, StandbyOperationError } from './switchover.ts';
 import type { GroupView } from './view.ts';
 
 /**
@@ -18,7 +18,7 @@ import type { GroupView } from './view.ts';
  *
  * - `moved`: another host took over.
  * - `drained`: the host was not active.
- * - `stays`: the host is still active, because no other host could take over.
+ * - `stays`: the host is still active, because no other host could take over or it is blocked.
  * - `resumed`: the host is eligible again.
  */
 export interface StandbyMove {
@@ -184,9 +184,13 @@ async function drainGroup(
   await access.until(signal, (now) => {
     last = now;
     const { holder } = now.slot(slot);
-    return holder === undefined ? !hasSuccessor(now, machine) : holder.name !== machine;
+    return holder === undefined
+      ? !hasSuccessor(now, machine)
+      : holder.name !== machine || blockedText(now, slot) !== undefined;
   });
   const to = last.slot(slot).holder?.name;
+  // It remains drained, so that the role moves once it is released.
+  if (to === machine) return stays(blockedText(last, slot)!);
   if (to !== undefined) return moveOf(group, machine, 'moved', { to });
   // The intended successor failed during the move.
   await resumeIn(access, machine, { signal });

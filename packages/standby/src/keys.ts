@@ -69,6 +69,11 @@ export class GroupKeys {
   state(slot: number): string {
     return `${this.end}${slot}`;
   }
+
+  /** Records which role last saved or deleted a state file. It also sorts after {@link end}. */
+  writer(slot: number): string {
+    return `${this.prefix}writer/${slot}`;
+  }
 }
 
 /** Throws TypeError unless `name` is a valid key segment. */

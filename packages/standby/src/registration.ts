@@ -9,6 +9,7 @@ import type { GroupKeys } from './keys.ts';
 import { MemberLease, type MemberLeaseEvents } from './member-lease.ts';
 import { type ActiveRecord, type KnownRecord, readMember } from './records.ts';
 import { retryCleanup } from './retry-cleanup.ts';
+import { type SavedState, savedStateOf } from './state-writer.ts';
 import {
   type Author,
   changeLease,
@@ -36,8 +37,7 @@ export class NameTakenError extends Error {
 
 export interface TakenRole {
   readonly token: number;
-  /** The state last saved for the slot. */
-  readonly state: Buffer | undefined;
+  readonly saved: SavedState;
 }
 
 /** Timeout of a write, including all retries. */
@@ -150,10 +150,11 @@ export class Registration {
   /** Acquires a role. Returns undefined if `view` is out of date. */
   async take(view: GroupView, slot: number, record: Omit<ActiveRecord, 'name'>): Promise<TakenRole | undefined> {
     const { succeeded, header, responses } = await this.#txn(takeRole(this.#author, view, slot, record));
-    const [first, second] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
-    if (succeeded) return { token: header.revision, state: first?.value };
+    const [state, writer, holder] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
+    const saved = savedStateOf(state, writer);
+    if (succeeded) return { token: header.revision, saved };
     // An earlier attempt may have succeeded although its response was lost.
-    return first?.lease === this.#lease.id ? { token: first.createRevision, state: second?.value } : undefined;
+    return holder?.lease === this.#lease.id ? { token: holder.createRevision, saved } : undefined;
   }
 
   /** Updates the record of the held role, and resolves to the revision of the write. */
@@ -182,6 +183,11 @@ export class Registration {
       // A member that cannot release its role must let the lease expire.
       this.#lost.abort(error);
     }
+  }
+
+  /** Ends the registration without releasing its role, as if the lease had expired. */
+  abandon(reason: Error): void {
+    this.#lost.abort(reason);
   }
 
   /**

@@ -1,14 +1,17 @@
 import { compare, RpcError, StatusCode } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
 import { expect, test } from 'vitest';
-import { RoleLostError, StateWriter } from './state-writer.ts';
+import { GroupKeys } from './keys.ts';
+import { RoleLostError, StateWriter, savedStateOf } from './state-writer.ts';
+
+const keys = new GroupKeys('g');
 
 async function setUp() {
   const cluster = new MiniCluster();
   const client = cluster.client();
   const { header } = await client.kv.put('role', '');
   const isActive = () => compare.createRevision('role', '=', header.revision);
-  const writer = new StateWriter(client, 'state', { key: 'role', token: header.revision, isActive });
+  const writer = new StateWriter(client, keys, { slot: 0, key: 'role', token: header.revision, isActive });
   const txns = () => cluster.network.seen.filter(({ path }) => path.endsWith('/Txn'));
   /** Resets the connection of the next transaction, and returns a function that delivers it. */
   const delayNext = (): (() => unknown) => {
@@ -32,20 +35,20 @@ test('ignores an attempt that arrives after its retry and a later save', async (
   await clock.settle(writer.save('page 1'));
   await clock.settle(writer.save('page 2'));
   await deliver();
-  expect(cluster.state['state']).toBe('page 2');
+  expect(cluster.state[keys.state(0)]).toBe('page 2');
 });
 
 test('saves after a write that it has no response for', async () => {
   const { cluster, clock, client, writer } = await setUp();
-  await client.kv.put('state', 'page 1');
+  await client.kv.put(keys.state(0), 'page 1');
   await clock.settle(writer.save('page 2'));
-  expect(cluster.state['state']).toBe('page 2');
+  expect(cluster.state[keys.state(0)]).toBe('page 2');
 });
 
 test('stores the last of many concurrent saves, with at most two requests each', async () => {
   const { cluster, clock, writer, txns } = await setUp();
   await clock.settle(Promise.all(Array.from({ length: 50 }, (_, i) => writer.save(`page ${i + 1}`))));
-  expect(cluster.state['state']).toBe('page 50');
+  expect(cluster.state[keys.state(0)]).toBe('page 50');
   expect(txns().length).toBeLessThanOrEqual(100);
 });
 
@@ -54,5 +57,31 @@ test('saves nothing once the role has a new holder', async () => {
   await client.kv.delete('role');
   await client.kv.put('role', '');
   await expect(writer.save('page 1')).rejects.toBeInstanceOf(RoleLostError);
-  expect(cluster.state['state']).toBeUndefined();
+  expect(cluster.state[keys.state(0)]).toBeUndefined();
+});
+
+test('ignores an attempt that arrives after its retry and a deletion', async () => {
+  const { cluster, clock, writer, delayNext } = await setUp();
+  const deliver = delayNext();
+  await clock.settle(writer.saveFile({ bytes: Buffer.from('1'), modifiedMs: 1 }, {}));
+  await clock.settle(writer.saveFile({ bytes: undefined, modifiedMs: 1 }, {}));
+  await deliver();
+  expect(cluster.state[keys.state(0)]).toBeUndefined();
+});
+
+test("reports a file's writer until another client changes the state", async () => {
+  const { clock, client, writer } = await setUp();
+  const read = async () => {
+    const [state, own] = await Promise.all([keys.state(0), keys.writer(0)].map((key) => client.kv.get(key)));
+    const { bytes, revision, writer } = savedStateOf(state!.kvs[0], own!.kvs[0]);
+    return [bytes?.toString(), revision > 0, writer?.modifiedMs];
+  };
+  await clock.settle(writer.saveFile({ bytes: undefined, modifiedMs: 5 }, {}));
+  expect(await read()).toEqual([undefined, true, 5]);
+  await clock.settle(writer.saveFile({ bytes: Buffer.from('1'), modifiedMs: 6 }, {}));
+  expect(await read()).toEqual(['1', true, 6]);
+  await client.kv.put(keys.state(0), '2');
+  expect(await read()).toEqual(['2', true, undefined]);
+  await client.kv.delete(keys.state(0));
+  expect(await read()).toEqual([undefined, false, undefined]);
 });

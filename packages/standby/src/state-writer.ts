@@ -5,7 +5,10 @@
  */
 import { type Bytes, compare, type Limits, op, type Space } from '@quorate/client';
 import { copyBytes, parseCallOptions, toBuffer } from '@quorate/client/internal';
-import type { Compare } from '@quorate/proto';
+import type { Compare, KeyValue, RequestOp } from '@quorate/proto';
+import type { GroupKeys } from './keys.ts';
+import { readWriter, type WriterRecord } from './records.ts';
+import { fieldsOf } from './settings.ts';
 
 /** An operation was not performed because the member no longer holds the role. */
 export class RoleLostError extends Error {
@@ -15,8 +18,25 @@ export class RoleLostError extends Error {
   }
 }
 
+/** The state of a slot when its role was acquired. */
+export interface SavedState {
+  /** Undefined if there is no state. It was a file that is now deleted if `writer` is set. */
+  readonly bytes: Buffer | undefined;
+  /** The revision of the save or deletion; 0 if there was none. */
+  readonly revision: number;
+  /** Undefined unless the state was saved as a file, by a version that records its writer. */
+  readonly writer: WriterRecord | undefined;
+}
+
+/** The contents of a state file, or undefined if it was deleted, and its modification time. */
+export interface FileVersion {
+  readonly bytes: Buffer | undefined;
+  readonly modifiedMs: number;
+}
+
 /** The key of a role, its create revision, and the comparison that holds while it is active. */
 interface Fence {
+  readonly slot: number;
   readonly key: string;
   readonly token: number;
   isActive(): Compare;
@@ -24,19 +44,29 @@ interface Fence {
 
 const stateBytesMax = 1024 * 1024;
 
+/** Combines a slot's keys. The writer's record counts only if nothing has changed the state since. */
+export function savedStateOf(state: KeyValue | undefined, writer: KeyValue | undefined): SavedState {
+  const isDeleted = writer !== undefined && fieldsOf(writer.value)['isDeleted'] === true;
+  if (writer === undefined || (state === undefined ? !isDeleted : state.modRevision !== writer.modRevision))
+    return { bytes: state?.value, revision: state?.modRevision ?? 0, writer: undefined };
+  return { bytes: state?.value, revision: writer.modRevision, writer: readWriter(writer.value) };
+}
+
 export class StateWriter {
   readonly #space: Space;
   readonly #key: string;
+  readonly #writerKey: string;
   readonly #fence: Fence;
   /** The highest revision in a response. Earlier holders saved before the role was acquired. */
   #seenRevision: number;
-  /** The state of the latest call. Calls are numbered from 1. */
-  #latest: { readonly sequence: number; readonly bytes: Buffer } = { sequence: 0, bytes: Buffer.alloc(0) };
+  /** The writes of the latest call. Calls are numbered from 1. */
+  #latest: { readonly sequence: number; readonly writes: RequestOp[] } = { sequence: 0, writes: [] };
   #savedSequence = 0;
 
-  constructor(space: Space, key: string, fence: Fence) {
+  constructor(space: Space, keys: GroupKeys, fence: Fence) {
     this.#space = space;
-    this.#key = key;
+    this.#key = keys.state(fence.slot);
+    this.#writerKey = keys.writer(fence.slot);
     this.#fence = fence;
     this.#seenRevision = fence.token;
   }
@@ -47,10 +77,21 @@ export class StateWriter {
     const bytes = toBuffer(copyBytes(state), 'state');
     if (bytes.length > stateBytesMax)
       throw new RangeError(`the state is ${bytes.length} bytes; the limit is ${stateBytesMax}`);
+    await this.#write([op.put(this.#key, bytes)], limits);
+  }
+
+  /** Saves or deletes the state like {@link save}, and records this role as its writer. */
+  saveFile({ bytes, modifiedMs }: FileVersion, limits: Limits): Promise<void> {
+    const writer = JSON.stringify({ token: this.#fence.token, modifiedMs, isDeleted: bytes === undefined });
+    const write = bytes === undefined ? op.delete(this.#key) : op.put(this.#key, bytes);
+    return this.#write([write, op.put(this.#writerKey, writer)], limits);
+  }
+
+  async #write(writes: RequestOp[], limits: Limits): Promise<void> {
     const { clock } = this.#space;
     const startedMs = clock.nowMs();
     const sequence = this.#latest.sequence + 1;
-    this.#latest = { sequence, bytes };
+    this.#latest = { sequence, writes };
     await this.#writeLatest(limits);
     // A conflict means that another attempt of this role was applied, and each applies only once.
     while (this.#savedSequence < sequence) {
@@ -61,11 +102,16 @@ export class StateWriter {
 
   async #writeLatest(limits: Limits): Promise<void> {
     const { key, token } = this.#fence;
-    const { sequence, bytes } = this.#latest;
+    const { sequence, writes } = this.#latest;
     const { succeeded, header, responses } = await this.#space.kv.txn(
       {
-        compare: [this.#fence.isActive(), compare.modRevision(this.#key, '<', this.#seenRevision + 1)],
-        success: [op.put(this.#key, bytes)],
+        compare: [
+          this.#fence.isActive(),
+          compare.modRevision(this.#key, '<', this.#seenRevision + 1),
+          // A deleted state has no revision.
+          compare.modRevision(this.#writerKey, '<', this.#seenRevision + 1),
+        ],
+        success: writes,
         failure: [op.get(key, { keysOnly: true })],
       },
       { ...limits, retry: 'always' },

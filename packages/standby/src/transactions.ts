@@ -19,8 +19,8 @@ export interface Author {
 
 /**
  * Acquires a vacant role, provided that the member is still registered with this lease and its view
- * is current. The first response holds the saved state on success, or the current holder on
- * failure.
+ * is current. The first two responses hold the saved state and its writer. On failure, the third
+ * holds the current holder.
  */
 export function takeRole(
   { keys, name, lease }: Author,
@@ -29,6 +29,7 @@ export function takeRole(
   record: Omit<ActiveRecord, 'name'>,
 ): Txn {
   const last: Partial<LastRecord> = { name };
+  const getState = [op.get(keys.state(slot)), op.get(keys.writer(slot))];
   return {
     compare: [
       compare.createRevision(keys.active(slot), '=', 0),
@@ -37,11 +38,11 @@ export function takeRole(
       compare.modRevision(keys.last(slot), '=', view.slot(slot).lastRevision),
     ],
     success: [
-      op.get(keys.state(slot)),
+      ...getState,
       op.put(keys.active(slot), JSON.stringify({ name, ...record }), { lease }),
       op.put(keys.last(slot), JSON.stringify(last)),
     ],
-    failure: [op.get(keys.active(slot)), op.get(keys.state(slot))],
+    failure: [...getState, op.get(keys.active(slot))],
   };
 }
 

@@ -80,3 +80,22 @@ test.each([
 
   expect(view.freeFromMs(0, 'a')).toBe(freeFromMs);
 });
+
+test.each([
+  ['a holder', true, false],
+  ['a holder, and an operator then assigns the role', true, true],
+  ['only the record of a holder that did not release the role', false, false],
+])("keeps the grace period if the group's keys are deleted with %s", (_, isHeld, isAssigned) => {
+  const view = new GroupView(keys);
+  const put = (key: string, record: object, revision: number, nowMs: number): void =>
+    view.put({ key, value: JSON.stringify(record), lease: 1n, createRevision: revision, modRevision: revision }, nowMs);
+  if (isHeld) put(keys.active(0), { name: 'b' }, 10, 1_000);
+  put(keys.last(0), { name: 'b' }, 10, 1_000);
+  put(keys.settings, { failoverDelay: 60 }, 5, 1_000);
+  view.loaded(1_000);
+
+  for (const key of [...(isHeld ? [keys.active(0)] : []), keys.last(0), keys.settings]) view.delete(key, 11, 1_000);
+  if (isAssigned) put(keys.last(0), { to: 'a', ordered: true }, 12, 2_000);
+
+  expect(view.freeFromMs(0, 'a')).toBe(61_000);
+});

@@ -29,4 +29,31 @@ export const standby: readonly Bug[] = [
     from: '      const { succeeded } = await kv.txn({ compare: [isThere], success: [known] }, call);\n      if (succeeded) {\n        await lease.keepAliveOnce(this.#lease, call);\n        return;\n      }\n',
     to: '      await kv.txn({ compare: [isThere], success: [known] }, call);\n      await lease.keepAliveOnce(this.#lease, call);\n      return;\n',
   },
+  {
+    id: 'standby-failed-undo-releases-role',
+    violates: 'safety',
+    fault:
+      'The guard ignores the exit code of an undo command, so a host releases its role while its disk is still mounted.',
+    file: 'packages/standby/src/guard/supervisor.ts',
+    from: "      if (end.at === 'exit' && end.code === 0) {",
+    to: "      if (end.at === 'exit') {",
+  },
+  {
+    id: 'standby-abandoned-undo-releases-role',
+    violates: 'safety',
+    fault:
+      'A member that has given up an undo command records a release, so its successor starts before a watchdog can reset the host.',
+    file: 'packages/standby/src/runner/runner.ts',
+    from: "    if (reason.why === 'blocked') this.member.setBlocked(reasonText(reason));\n",
+    to: '',
+  },
+  {
+    id: 'standby-state-file-rolled-back',
+    violates: 'safety',
+    fault:
+      'The state file is restored at every start, so a host that could not save its last changes overwrites them with an older copy.',
+    file: 'packages/standby/src/runner/state-file.ts',
+    from: '    if (revision > 0 && !this.#isLocalCurrent()) {',
+    to: '    if (revision > 0) {',
+  },
 ];

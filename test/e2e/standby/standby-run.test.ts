@@ -1,6 +1,6 @@
 /** `kvctl standby run` as a process: the program's environment and lifecycle. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
@@ -190,6 +190,25 @@ describe('a long-running program', needs('sleep'), () => {
       const { guard } = await running.started();
       process.kill(guard, 'SIGKILL');
       await running.started(2);
+    });
+
+    test('keeps the role while the disk is busy, also after the guard was killed', async () => {
+      const admin = new StandbyAdmin(client, 'disk-busy');
+      const busy = join(mounted, 'busy');
+      const blocked = () =>
+        waitFor('the condition', 30_000, async () =>
+          (await admin.status()).members.find(({ condition }) => condition === 'blocked'),
+        );
+      running = new Running('disk-busy', ...disk, '--stop-timeout', '300ms');
+      for (const [i, victim] of (['program', 'guard'] as const).entries()) {
+        const pids = await running.started(i + 1);
+        const { token } = (await admin.active())[0]!;
+        mkdirSync(busy);
+        process.kill(pids[victim], 'SIGKILL');
+        expect(await blocked()).toMatchObject({ token, reason: expect.stringContaining('undo') });
+        rmSync(busy, { recursive: true });
+      }
+      await running.started(3);
     });
 
     test('releases the disk when the runner and the guard are killed together', async () => {

@@ -33,7 +33,7 @@ exec sleep 1000000
 /** Simulates an exclusive resource such as an address or a disk. Acquiring it twice fails. */
 const address = [
   ...['--step', 'address=mkdir "$DIRECTORY/address-$STANDBY_MEMBER"'],
-  ...['--undo', 'address=rmdir "$DIRECTORY/address-$STANDBY_MEMBER"'],
+  ...['--undo', 'address=rm -df "$DIRECTORY/address-$STANDBY_MEMBER"'],
 ];
 
 /** Lists the members that currently hold the address. */

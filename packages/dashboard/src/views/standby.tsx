@@ -17,6 +17,7 @@ const conditionKinds: Readonly<Record<StandbyCondition, TagKind>> = {
   standby: 'plain',
   draining: 'warning',
   drained: 'warning',
+  blocked: 'error',
   failing: 'error',
   'other realm': 'plain',
   'cannot write': 'error',

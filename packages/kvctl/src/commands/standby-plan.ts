@@ -25,7 +25,7 @@ export const planFlags = {
   }),
   undo: repeatedFlag({
     argument: 'name=command',
-    help: 'shell command to run after the named step has stopped',
+    help: 'shell command to run after the named step has stopped; retried until it succeeds',
   }),
   monitor: repeatedFlag({
     argument: 'name=command',

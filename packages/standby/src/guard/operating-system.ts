@@ -4,7 +4,8 @@ import fs from 'node:fs';
 import type { Clock } from '@quorate/base';
 import { hostClock } from '@quorate/base/node';
 
-type FileCall = 'exists' | 'stat' | 'realpath' | 'readdir' | 'readFile' | 'writeFile' | 'rename' | 'rm';
+type FileCall = 'exists' | 'stat' | 'realpath' | 'readdir' | 'readFile' | 'writeFile' | 'rm';
+type LinkCall = 'lstat' | 'readlink';
 type DescriptorCall = 'open' | 'fstat' | 'write' | 'close';
 
 /** The operating system as one process sees it. The simulator provides its own. */
@@ -15,7 +16,7 @@ export interface OperatingSystem {
     NodeJS.Process,
     'pid' | 'env' | 'execPath' | 'kill' | 'on' | 'stderr' | 'connected' | 'send' | 'disconnect'
   >;
-  readonly fs: Pick<typeof fs, `${FileCall | DescriptorCall}Sync`>;
+  readonly fs: Pick<typeof fs, `${FileCall | LinkCall | DescriptorCall}Sync`>;
   spawn(file: string, args: readonly string[], options: SpawnOptions): ChildProcess;
 }
 

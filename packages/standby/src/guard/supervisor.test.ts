@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import type { ChildEnd, FromGuard, LeaseLimits, Plan, Step } from './protocol.ts';
 import type { Launch } from './running-command.ts';
-import { Supervisor } from './supervisor.ts';
+import { type PendingUndo, Supervisor } from './supervisor.ts';
 
 /** Behavior of a fake command. */
 interface Behavior {
@@ -60,8 +60,8 @@ class FakeHost {
 
   supervise(plan: Partial<Plan>, limits = lease(0)): Supervisor {
     const report = (message: FromGuard): void => void this.reported.push(message);
-    const setPendingUndos = (undos: readonly (readonly string[])[]): void => {
-      this.pendingUndos = undos.flat();
+    const setPendingUndos = (undos: readonly PendingUndo[]): void => {
+      this.pendingUndos = undos.flatMap(({ command }) => command);
     };
     const world = { clock: this.clock, launch: this.launch, report, setPendingUndos };
     return new Supervisor({ steps: [service('program')], stopTimeoutMs: 1_000, ...plan }, limits, world);
@@ -204,7 +204,12 @@ describe('stopping', () => {
   });
 
   test('keeps the list of pending undo commands current', async () => {
-    const host = new FakeHost({ a: { lastsMs: 1 }, b: { lastsMs: 1 }, 'undo-a': {}, 'undo-b': { lastsMs: 5 } });
+    const host = new FakeHost({
+      a: { lastsMs: 1 },
+      b: { lastsMs: 1 },
+      'undo-a': { lastsMs: 500 },
+      'undo-b': { lastsMs: 5 },
+    });
     const steps = [task('a', 'undo-a'), task('b', 'undo-b'), service('program')];
     const supervisor = host.supervise({ steps });
     expect(host.pendingUndos).toEqual(['undo-a']);
@@ -222,6 +227,85 @@ describe('stopping', () => {
     host.supervise({ steps: [service('db'), service('program')] });
     await host.clock.run(100);
     expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'db', end: ended() } });
+  });
+});
+
+describe('an undo command', () => {
+  const steps = [task('ip', 'undo-ip'), task('disk', 'undo-disk'), service('program')];
+  const quick = { lastsMs: 1 };
+
+  /** Starts all steps and then stops them at 100 ms, under a lease that was renewed at `renewedMs`. */
+  async function stopWith(undo: Behavior, renewedMs: number) {
+    const host = new FakeHost({ ip: quick, 'undo-ip': quick, disk: quick, 'undo-disk': undo });
+    const supervisor = host.supervise({ steps }, lease(renewedMs));
+    await host.clock.run(100);
+    supervisor.stop({ why: 'order' });
+    return { host, supervisor };
+  }
+
+  test('is retried until it succeeds, before the earlier steps are undone', async () => {
+    const undo = { lastsMs: 1, code: 32 };
+    const { host } = await stopWith(undo, 100_000);
+    await host.clock.run(60_000);
+    expect(host.events.filter((event) => event.endsWith('undo-disk starts'))).toHaveLength(60);
+    expect(host.pendingUndos).toEqual(['undo-disk', 'undo-ip']);
+    undo.code = 0;
+    await host.clock.run(1_100);
+    expect(host.reported.slice(-6)).toEqual([
+      { kind: 'undone', step: 'disk', end: ended(32) },
+      { kind: 'blocked', detail: 'undo of disk exited with code 32' },
+      { kind: 'undone', step: 'disk', end: ended() },
+      { kind: 'unblocked' },
+      { kind: 'undone', step: 'ip', end: ended() },
+      { kind: 'stopped', reason: { why: 'order' } },
+    ]);
+    expect(host.clock.timerCount).toBe(0);
+  });
+
+  test('may outlast the stop timeout', async () => {
+    const { host } = await stopWith({ lastsMs: 12_000 }, 100_000);
+    await host.clock.run(11_000);
+    expect(host.reported.at(-1)).toEqual({ kind: 'blocked', detail: 'undo of disk is still running' });
+    await host.clock.run(2_000);
+    expect(host.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
+  });
+
+  test.each([
+    ['fails', { lastsMs: 1, code: 1 }, 'exited with code 1'],
+    ['hangs', {}, 'was terminated by SIGKILL'],
+  ])('that %s is given up in time to undo the earlier steps before the lease expires', async (_, undo, text) => {
+    const { host } = await stopWith(undo, 0);
+    await host.clock.run(8_800);
+    expect(host.hasStopped).toBe(false);
+    await host.clock.run(200);
+    expect(host.reported.slice(-2)).toEqual([
+      { kind: 'undone', step: 'ip', end: ended() },
+      { kind: 'stopped', reason: { why: 'blocked', detail: `undo of disk ${text}` } },
+    ]);
+    expect(host.clock.timerCount).toBe(0);
+  });
+
+  test('is given up on a kill', async () => {
+    const { host, supervisor } = await stopWith({ lastsMs: 1, code: 1 }, 100_000);
+    await host.clock.run(5_000);
+    supervisor.kill({ why: 'order' });
+    await host.clock.run(10);
+    expect(host.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'blocked' } });
+  });
+
+  const monitor = { command: ['check'], intervalMs: 100, timeoutMs: 50, attempts: 1 } as const;
+  test.each<[string, Step, Behavior, boolean]>([
+    ['a step that fails', task('db'), { lastsMs: 5_000, code: 1 }, true],
+    ['a service that exits immediately', service('db'), { lastsMs: 500, code: 1 }, true],
+    ['a service that never becomes healthy', { ...service('db'), monitor }, {}, true],
+    ['a service that exits later', service('db'), { lastsMs: 5_000, code: 1 }, false],
+    ['a completed step that never becomes healthy', { ...task('db'), monitor }, quick, false],
+  ])('may fail only after a failed start: %s', async (_, step, db, mayFail) => {
+    const failure = { lastsMs: 1, code: 1 };
+    const host = new FakeHost({ db, check: failure, undo: failure });
+    host.supervise({ steps: [{ ...step, undo: ['undo'] }, service('program')] }, lease(100_000));
+    await host.clock.run(10_000);
+    expect(host.hasStopped).toBe(mayFail);
   });
 });
 
@@ -355,7 +439,7 @@ describe('a local restart', () => {
   });
 });
 
-test('stops and undoes every step by the lease deadline, whatever the commands do', async () => {
+test('stops every step by the lease deadline, and undoes it or reports it, whatever the commands do', async () => {
   const behavior = fc.record(
     {
       lastsMs: fc.nat(12_000),
@@ -391,7 +475,9 @@ test('stops and undoes every step by the lease deadline, whatever the commands d
       await host.clock.run(renewedMs + 9_100);
       expect([...host.alive].filter((name) => !name.startsWith('undo'))).toEqual([]);
       await host.clock.run(given.length * 3_100);
-      expect([host.alive.size, host.pendingUndos, host.hasStopped]).toEqual([0, [], true]);
+      const last = host.reported.at(-1);
+      const isBlocked = last?.kind === 'stopped' && last.reason.why === 'blocked';
+      expect([host.alive.size, host.pendingUndos.length > 0, host.hasStopped]).toEqual([0, isBlocked, true]);
       const { length } = host.events;
       await host.clock.run(100_000);
       expect(host.events.length).toBe(length);

@@ -9,6 +9,7 @@ export function guardText(message: FromGuard): string | undefined {
     case 'launched':
     case 'gone':
     case 'armed':
+    case 'unblocked':
       return undefined;
     case 'started':
       return `${message.step} started (process ${message.pid})`;
@@ -26,8 +27,10 @@ export function guardText(message: FromGuard): string | undefined {
       return `${message.step} did not stop in time and was killed`;
     case 'undone':
       return `undo of ${message.step} ${endText(message.end)}`;
+    case 'blocked':
+      return `${message.detail}: keeping the role until it succeeds`;
     case 'stopped':
-      return 'the program has stopped';
+      return message.reason.why === 'blocked' ? reasonText(message.reason) : 'the program has stopped';
   }
 }
 
@@ -45,6 +48,8 @@ export function reasonText(reason: StopReason): string {
       return `${reason.step === undefined ? 'the health command' : `the monitor of ${reason.step}`} ${reason.detail}`;
     case 'guard':
       return 'the guard was killed';
+    case 'blocked':
+      return `${reason.detail}, and is no longer retried: undo the step manually`;
   }
 }
 

@@ -79,6 +79,11 @@ export class Watchdog {
     await this.#holderExited;
   }
 
+  /** Leaves the device armed, so that it resets the host before the lease can expire. */
+  stopPinging(): undefined {
+    this.#timer?.cancel();
+  }
+
   #ping(): void {
     if (this.#mayPing()) this.#os.fs.writeSync(this.#device, '.');
     this.#timer = this.#os.clock.after(pingIntervalMs, () => this.#ping());

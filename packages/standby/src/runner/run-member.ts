@@ -11,7 +11,8 @@ import { RunnerMetrics } from './runner-metrics.ts';
 
 /**
  * Runs until the process is interrupted, then leaves the group. With `once`, it also ends when the
- * program does, and resolves to the stop reason. Rejects with TypeError for an invalid option.
+ * program does, and resolves to the stop reason, as it does if it leaves a step that is not undone.
+ * Rejects with TypeError for an invalid option.
  */
 export async function runMember(
   space: Space,

@@ -15,6 +15,7 @@ const conditions: Readonly<Record<StandbyCondition, true>> = {
   standby: true,
   draining: true,
   drained: true,
+  blocked: true,
   failing: true,
   'other realm': true,
   'cannot write': true,

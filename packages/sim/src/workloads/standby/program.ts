@@ -23,6 +23,10 @@ export interface ProgramOptions {
   readonly sharesStateFile: () => boolean;
   /** Called when the cleanup after the death of the guard may outlast the watchdog's timeout. */
   readonly onWatchdogAtRisk: () => void;
+  /** Called when an undo command is slow or has to be retried. */
+  readonly onUndoDelay: (forMs: number) => void;
+  /** The state that the host's previous program wrote, if no other host has had the role since. */
+  readonly ownState: string | undefined;
 }
 
 /** Time that a guard or runner needs to kill a program once it resumes. */
@@ -42,7 +46,8 @@ export class Program extends StepChecks implements Instance {
   #hasRun = false;
   /** True once nothing can be expected to clean up, or no longer in time. */
   #isAbandoned = false;
-  #hasSlowUndo = false;
+  /** Until this time, undo commands fail. */
+  #busyUntilMs = 0;
 
   constructor(options: ProgramOptions) {
     const { site, group, plan, token, guard } = options;
@@ -59,10 +64,13 @@ export class Program extends StepChecks implements Instance {
     this.isTimely = guard.pausedUntilMs < site.nowMs;
   }
 
-  /** After the guard has died, the undo commands share one time limit. */
   get isCleanedUp(): boolean {
-    const isCutShort = !this.guard.alive && (this.#hasSlowUndo || !this.isTimely);
-    return this.isFinished || ((this.#isAbandoned || isCutShort) && !this.isRunning);
+    return this.isFinished || (this.#isAbandoned && !this.isRunning);
+  }
+
+  /** A runner that starts after this one has died disarms the watchdog. */
+  get #mayBeDisarmed(): boolean {
+    return this.#options.runnerBlockedUntilMs() === Number.POSITIVE_INFINITY;
   }
 
   get leftMs(): number | undefined {
@@ -90,7 +98,17 @@ export class Program extends StepChecks implements Instance {
   }
 
   override poll(): void {
+    const { plan, group } = this.#options;
+    const { host } = this.guard;
     if (!this.isCleanedUp || !this.isStopping) super.poll();
+    if (
+      plan.watchdog !== undefined &&
+      this.hasFailedUndo &&
+      !this.#isAbandoned &&
+      !this.#mayBeDisarmed &&
+      !host.watchdog.isArmed
+    )
+      group.fail(`${host.name} disarms its watchdog although an undo command has failed`);
   }
 
   override guardSent(message: FromGuard): void {
@@ -99,6 +117,8 @@ export class Program extends StepChecks implements Instance {
     super.guardSent(message);
     if (message.kind === 'restarting') site.reached('a step is restarted locally');
     if (message.kind === 'killed') site.reached('a step is killed after its stop timeout');
+    if (message.kind === 'blocked') site.reached('a host keeps its role for an undo command');
+    if (message.kind === 'stopped' && message.reason.why === 'blocked') site.reached('an undo command is given up');
     if (message.kind !== 'restarting' && message.kind !== 'stopping') return;
     const { why } = message.reason;
     if (why === 'unhealthy') site.reached('a monitor fails');
@@ -193,9 +213,11 @@ export class Program extends StepChecks implements Instance {
   }
 
   #useState(self: OsProcess): void {
-    const { group, token, sharesStateFile } = this.#options;
+    const { group, token, sharesStateFile, ownState } = this.#options;
     const state = self.host.files.get(self.env['STANDBY_STATE_FILE']!)?.bytes.toString();
-    if (!this.#hasRun && !sharesStateFile()) group.safety.restored(token, state);
+    if (!this.#hasRun && !sharesStateFile()) group.safety.restored(token, state, ownState);
+    if (state !== (group.stored.terms.get(token)?.state ?? state))
+      this.#site.reached('a host keeps state that it could not save');
     if (state !== undefined) this.#site.reached('a state is restored');
     this.#hasRun = true;
     const writeLater = (): void =>
@@ -215,19 +237,22 @@ export class Program extends StepChecks implements Instance {
   }
 
   #runUndo(self: OsProcess, index: number): void {
-    const { random } = this.#site;
+    const site = this.#site;
+    const { random } = site;
+    const { plan, group, onWatchdogAtRisk, onUndoDelay } = this.#options;
     const isSlow = this.#misbehaves(6);
-    this.#hasSlowUndo ||= isSlow;
-    if (!this.guard.alive) this.#site.reached("the dead man's switch undoes a step");
-    // The watchdog stays armed until the last undo command, and only a guard pings it.
-    if (isSlow && !this.guard.alive && this.#options.plan.watchdog !== undefined) this.#options.onWatchdogAtRisk();
+    if (this.#misbehaves(10)) this.#busyUntilMs = site.nowMs + pick(random, [1, 1, 1_500, 3_500]);
+    const fails = site.nowMs < this.#busyUntilMs;
+    const forMs = isSlow ? around(random, plan.stopTimeoutMs, 2 * plan.stopTimeoutMs) : logUniform(random, 1, 100);
+    if (this.hasFailedUndo) site.reached('a failed undo command is retried');
+    if (!this.guard.alive) site.reached("the dead man's switch undoes a step");
+    if (isSlow || fails) onUndoDelay(forMs + (fails ? 1_000 : 0));
+    // The watchdog stays armed until the last undo command has succeeded, and only a guard pings it.
+    if ((isSlow || fails) && !this.guard.alive && plan.watchdog !== undefined) onWatchdogAtRisk();
     this.undoStarted(index);
-    self.onExit(([code]) => this.undoEnded(index, code === null));
-    const forMs = isSlow ? around(random, this.#options.plan.stopTimeoutMs) : logUniform(random, 1, 100);
-    // Without a guard, nothing limits a single undo command.
-    if (isSlow) this.#site.context.scheduler.after(forMs, () => (this.isTimely &&= this.guard.alive));
-    self.after(forMs, () => self.exit([this.#misbehaves(10) ? 1 : 0, null]));
-    this.#site.onTransition?.(this.#options.group.stored.name, self.host.name);
+    self.onExit(([code]) => this.undoEnded(index, code));
+    self.after(forMs, () => self.exit([fails ? 1 : 0, null]));
+    site.onTransition?.(group.stored.name, self.host.name);
   }
 
   #runCheck(self: OsProcess, index: number): void {

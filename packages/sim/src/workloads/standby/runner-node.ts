@@ -21,6 +21,8 @@ export class RunnerNode extends MemberNode {
   /** The programs that may not have been cleaned up, oldest first. */
   #programs: Program[] = [];
   readonly #programsByToken = new Map<string | undefined, Program>();
+  /** Total time by which slow and failing undo commands have delayed the latest term. */
+  #undoDelayMs = 0;
 
   constructor(site: Site, group: Group, host: Host, plan: Plan) {
     super(site, group, host);
@@ -61,7 +63,7 @@ export class RunnerNode extends MemberNode {
   }
 
   protected get leaveMsMax(): number {
-    return 2 * this.plan.steps.length * this.plan.stopTimeoutMs + 4 * hookMsMax + 1_000;
+    return 2 * this.plan.steps.length * this.plan.stopTimeoutMs + 4 * hookMsMax + 1_000 + this.#undoDelayMs;
   }
 
   protected async run(self: OsProcess, db: Client, clock: Clock): Promise<void> {
@@ -91,6 +93,13 @@ export class RunnerNode extends MemberNode {
     hooks.exited();
   }
 
+  /** Returns what this host wrote in its previous term, if that was also the slot's previous term. */
+  #unsavedState(slot: number, token: number): string | undefined {
+    const terms = [...this.group.stored.terms.values()].filter((term) => term.token < token);
+    const previous = terms.findLast((term) => term.slot === slot || term.name === this.host.name);
+    return previous?.slot === slot ? this.#programsByToken.get(String(previous.token))?.written : undefined;
+  }
+
   #serviceOf(runner: OsProcess, hooks: HookChecks): Service {
     const { site, group, plan, app } = this;
     const programs = new Map<OsProcess, Program>();
@@ -118,6 +127,7 @@ export class RunnerNode extends MemberNode {
         if (message.kind !== 'run') return;
         const { STANDBY_TOKEN, STANDBY_SLOT, STANDBY_KEY: key = '' } = message.environment ?? {};
         token = Number(STANDBY_TOKEN);
+        this.#undoDelayMs = 0;
         promised(message.limits);
         const isShared = this.#programs.some(({ isRunning }) => isRunning);
         const program = new Program({
@@ -129,6 +139,10 @@ export class RunnerNode extends MemberNode {
           runnerBlockedUntilMs,
           sharesStateFile: () => isShared,
           onWatchdogAtRisk: () => this.disturb(0),
+          onUndoDelay: (forMs) => {
+            this.#undoDelayMs += forMs;
+          },
+          ownState: this.#unsavedState(Number(STANDBY_SLOT), token),
         });
         if (!guard.alive) program.aborted('guard died');
         programs.set(guard, program);

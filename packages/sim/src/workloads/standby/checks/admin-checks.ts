@@ -43,9 +43,10 @@ export function checkSummary(group: StoredGroup, { level }: Pick<StandbyGroupSum
   const hasProblem =
     !conditions.includes('standby') ||
     conditions.some((condition) => ['failing', 'cannot write', 'unavailable'].includes(condition)) ||
+    names.some((name) => group.lastBlocked.has(name)) ||
     group.holders.some(({ name }) => !group.writers.has(name));
   const hasVacancy = slotsOf(group).some(({ holder }) => holder === undefined);
-  const expected = hasVacancy ? 'critical' : hasProblem ? 'warning' : 'ok';
+  const expected = hasVacancy || conditions.includes('blocked') ? 'critical' : hasProblem ? 'warning' : 'ok';
   return names.length === 0 || level === expected ? undefined : `the overview shows ${level} instead of ${expected}`;
 }
 

@@ -239,7 +239,9 @@ export class PolicyChecks {
     const { members, hasLeft, terms } = this.#group;
     if (members.has(name) || hasLeft.get(name) === false) this.#options.fail(`${name} exits without leaving the group`);
     const held = [...terms.values()].findLast((term) => term.name === name && term.acquiredMs < sinceMs - lagMs);
-    if (held !== undefined && (held.endedMs ?? sinceMs) >= sinceMs && held.releasedMs === undefined)
+    // A second signal ends the wait for an undo command.
+    if (held === undefined || this.#instanceOf(held)?.isFinished === false) return;
+    if ((held.endedMs ?? sinceMs) >= sinceMs && held.releasedMs === undefined)
       this.#options.fail(`${name} exits without releasing its role`);
   }
 

@@ -60,6 +60,7 @@ export function conditionOf(group: StoredGroup, name: string): StandbyCondition 
   const member = group.members.get(name);
   const isDrained = group.settings.drained.includes(name);
   if (member === undefined) return group.hasLeft.get(name) ? 'stopped' : 'unavailable';
+  if (member.blocked !== undefined) return 'blocked';
   if (group.termOf(name) !== undefined) return isDrained ? 'draining' : 'active';
   if (!group.writers.has(name)) return 'cannot write';
   if (isDrained) return 'drained';

@@ -48,11 +48,16 @@ export class SafetyChecks {
     this.#live.set(term, instance);
   }
 
-  /** Checks the state that a program finds when it starts. */
-  restored(token: number, state: string | undefined): void {
+  /**
+   * Checks the state that a program finds when it starts. `ownState` is what its host wrote last,
+   * if no other host has had the role since.
+   */
+  restored(token: number, state: string | undefined, ownState?: string): void {
     const term = this.#group.terms.get(token);
-    if (term?.state !== undefined && state !== term.state)
-      this.#fail(`${term.name} starts with the state ${state} instead of ${term.state}`);
+    if (term?.state === undefined) return;
+    const isUnsaved = ownState === undefined && this.#isFrom(term, state) && includesState(state, term.state);
+    if (state !== (ownState ?? term.state) && !isUnsaved)
+      this.#fail(`${term.name} starts with the state ${state} instead of ${ownState ?? term.state}`);
   }
 
   /** Checks a change before it is applied to the stored group. */
@@ -115,11 +120,17 @@ export class SafetyChecks {
       this.#fail(`the release of token ${token} is recorded after token ${latest?.token} was acquired`);
   }
 
+  /** Checks whether a state was written by the same host for the same slot. */
+  #isFrom({ name, slot }: Term, state: string | undefined): boolean {
+    const origin = this.#group.terms.get(Number.parseInt(state ?? '', 10));
+    return origin?.name === name && origin.slot === slot;
+  }
+
   /** States are `TOKEN.SEQUENCE`. The first one may be a file that an earlier term left behind. */
   #checkSave(holder: Term | undefined, before: string | undefined, after: string | undefined): void {
     if (holder === undefined) this.#fail(`the state ${after} is saved while the role is vacant`);
     else if (before === undefined || after === before) return;
-    else if (!after?.startsWith(`${holder.token}.`))
+    else if (after === undefined || !this.#isFrom(holder, after))
       this.#fail(`the state ${after} is saved during term ${holder.token}`);
     else if (!includesState(after, before)) this.#fail(`the state is rolled back from ${before} to ${after}`);
   }

@@ -15,12 +15,19 @@ interface StartedStep {
   outcome: 'done' | 'failed' | undefined;
   terminatedMs: number | undefined;
   undoStartedMs: number | undefined;
-  isUndone: boolean;
+  readonly startedMs: number;
+  /** Whether it failed to start, so that its undo command need not succeed. */
+  isFailedStart: boolean;
+  undo: 'pending' | 'running' | 'failed' | 'done';
   monitor: MonitorChecks | undefined;
 }
 
 /** Covers the interval at which the guard looks for remaining processes. */
 const pollSlackMs = 120;
+/** The manual's interval between attempts of an undo command. */
+const undoRetryMs = 1_000;
+/** The manual's time after which a long-running step without a monitor has started. */
+const startupMs = 1_000;
 
 export class StepChecks {
   /** False after a fault that delays the guard or its signals, which voids all time limits. */
@@ -44,6 +51,7 @@ export class StepChecks {
   #mayKill = false;
   #isGuardDead = false;
   #mustKill = false;
+  #hasPassedDeadline = false;
   #eventMs: number;
 
   /** `nowMs` reads the host's clock. */
@@ -67,6 +75,16 @@ export class StepChecks {
     return this.#started.every(isCleanedUp);
   }
 
+  /** Whether an undo command has failed, and has not succeeded since. */
+  get hasFailedUndo(): boolean {
+    return this.#started.some(({ undo }) => undo === 'failed');
+  }
+
+  /** Whether the run is waiting for an undo command, which has no time limit. */
+  get isUndoing(): boolean {
+    return this.#started.some(({ undo }) => undo === 'running' || undo === 'failed');
+  }
+
   /** Notes an event after which the guard must stop, and need not grant the stop timeout. */
   aborted(cause: 'runner died' | 'guard died' | 'kill requested'): void {
     this.#mayKill = true;
@@ -79,12 +97,17 @@ export class StepChecks {
   }
 
   guardSent(message: FromGuard): void {
+    // A late renewal does not take back the deadline that has passed.
+    this.#hasPassedDeadline ||= this.#isPastDeadline;
     if (message.kind === 'heard') this.limits = message.limits;
     else if (message.kind === 'restarting') this.#restarting(message.step, message.reason);
     else if (message.kind === 'stopping') this.#stopping(message.reason);
     else if (message.kind === 'running') this.#running();
     else if (message.kind === 'stopped') {
-      if (!this.isFinished) this.#fail('is reported as stopped before its cleanup');
+      const isBlocked = message.reason.why === 'blocked';
+      if (!this.#started.every(isBlocked && this.#mayGiveUp ? isSettled : isCleanedUp))
+        this.#fail('is reported as stopped before its cleanup');
+      if (isBlocked && this.isFinished) this.#fail('is reported as blocked after its cleanup');
       this.isOver = true;
       this.hasFailed ||= message.reason.why === 'ended';
       this.#isStopping = true;
@@ -99,7 +122,8 @@ export class StepChecks {
     if (!this.#isStopping) this.#stopFrom = Number.POSITIVE_INFINITY;
     this.#started.length = index;
     const fresh = { outcome: undefined, terminatedMs: undefined, undoStartedMs: undefined, monitor: undefined };
-    this.#started.push({ step, processCount: 1, isUndone: false, ...fresh });
+    const startedMs = this.#nowMs();
+    this.#started.push({ step, processCount: 1, startedMs, isFailedStart: false, undo: 'pending', ...fresh });
     this.#eventMs = this.#nowMs();
   }
 
@@ -136,18 +160,21 @@ export class StepChecks {
     if (started === undefined) return void this.#fail(`undoes ${name}, which has not started`);
     if (started.processCount > 0) this.#fail(`undoes ${name} while it is running`);
     if (!this.#areCleanedUpAfter(index)) this.#fail(`undoes ${name} before the later steps`);
-    if (started.isUndone && !this.#isGuardDead) this.#fail(`undoes ${name} twice`);
+    if (started.undo === 'done' && !this.#isGuardDead) this.#fail(`undoes ${name} twice`);
     started.undoStartedMs = this.#nowMs();
-    started.isUndone = false;
+    if (started.undo !== 'done') started.undo = 'running';
     this.#eventMs = this.#nowMs();
   }
 
-  undoEnded(index: number, isKilled: boolean): void {
+  /** `code` is null if the command was killed. */
+  undoEnded(index: number, code: number | null): void {
     const started = this.#started[index];
     if (started === undefined) return;
-    const isEarly = isKilled && this.#nowMs() - started.undoStartedMs! < this.#plan.stopTimeoutMs - timerSlackMs;
-    if (isEarly && !this.#isGuardDead) this.#fail(`kills the undo command of ${started.step.name} before its timeout`);
-    started.isUndone = !isEarly;
+    const isLate = this.#nowMs() - started.undoStartedMs! >= this.#plan.stopTimeoutMs - timerSlackMs;
+    if (code === null && !this.#isGuardDead && !(isLate && (this.#mayGiveUp || started.isFailedStart)))
+      this.#fail(`kills the undo command of ${started.step.name} too early`);
+    if (code === 0 || started.isFailedStart) started.undo = 'done';
+    else if (started.undo !== 'done') started.undo = 'failed';
     this.#eventMs = this.#nowMs();
   }
 
@@ -192,6 +219,9 @@ export class StepChecks {
         this.#fail(`does not continue after ${last.step.name}`);
     } else if (this.#mustKill && this.isRunning && idleMs > pollSlackMs) {
       this.#fail(this.#isGuardDead ? 'outlives its guard' : 'survives a second signal');
+    } else if (this.isUndoing) {
+      const isWaiting = !this.#mayGiveUp && !this.#started.some(({ undo }) => undo === 'running');
+      if (isWaiting && idleMs > undoRetryMs + pollSlackMs) this.#fail('does not retry a failed undo command');
     } else if (idleMs > this.#plan.stopTimeoutMs + pollSlackMs && !(this.#isStopping && this.isFinished)) {
       this.#fail(`makes no progress in ${this.#isStopping ? 'stopping' : 'restarting'}`);
     }
@@ -234,7 +264,22 @@ export class StepChecks {
     if (why === 'unhealthy' && monitor?.mayBeUnhealthy !== true) this.#failCheck(index, 'has not failed often enough');
     if (why === 'ended' && (started?.outcome !== 'failed' || started.terminatedMs !== undefined))
       this.#fail(`blames ${name}, which has not failed`);
+    if (started !== undefined) started.isFailedStart = this.#isStarting(started);
     return index;
+  }
+
+  #isStarting({ step, outcome, monitor, startedMs }: StartedStep): boolean {
+    if (!step.stays) return outcome !== 'done';
+    return step.monitor === undefined ? this.#nowMs() - startedMs < startupMs : monitor?.hasPassed !== true;
+  }
+
+  get #isPastDeadline(): boolean {
+    return this.#nowMs() >= (this.limits?.killAtMs ?? Number.POSITIVE_INFINITY) - timerSlackMs;
+  }
+
+  /** Whether a failed undo command need not be retried before the earlier steps are stopped. */
+  get #mayGiveUp(): boolean {
+    return this.#mustKill || this.#hasPassedDeadline || this.#isPastDeadline;
   }
 
   /** Checks whether the first `count` steps are up, as far as the guard knows. */
@@ -247,7 +292,7 @@ export class StepChecks {
   }
 
   #areCleanedUpAfter(index: number): boolean {
-    return this.#started.slice(index + 1).every(isCleanedUp);
+    return this.#started.slice(index + 1).every(this.#mayGiveUp ? isSettled : isCleanedUp);
   }
 
   #failCheck(index: number, violation: string | undefined): void {
@@ -259,6 +304,10 @@ export class StepChecks {
   }
 }
 
-function isCleanedUp({ step, processCount, isUndone }: StartedStep): boolean {
-  return processCount === 0 && (step.undo === undefined || isUndone);
+function isCleanedUp({ step, processCount, undo }: StartedStep): boolean {
+  return processCount === 0 && (step.undo === undefined || undo === 'done');
+}
+
+function isSettled(started: StartedStep): boolean {
+  return isCleanedUp(started) || started.undo === 'failed';
 }

@@ -13,6 +13,7 @@ export interface StoredMember {
   readonly lease: bigint;
   readonly failing: string | undefined;
   readonly failures: number;
+  readonly blocked?: string | undefined;
   readonly joinedMs: number;
   /** When it joined or its latest backoff ended. */
   readonly availableMs: number;
@@ -84,6 +85,8 @@ export class StoredGroup {
   readonly members: Map<string, StoredMember> = new Map();
   /** Whether each member that ever joined has left gracefully. */
   readonly hasLeft: Map<string, boolean> = new Map();
+  /** The members whose last record says that they could not undo a step. */
+  readonly lastBlocked: Set<string> = new Set();
   readonly writers: Set<string> = new Set();
   readonly slots: StoredSlot[] = [{}, {}];
   /** All terms by token. */
@@ -120,6 +123,7 @@ export class StoredGroup {
     const fields = text?.startsWith('{') ? JSON.parse(text) : undefined;
     const slot = this.slots[Number(name)]!;
     if (kind !== 'state' && kind !== 'known') this.#snapshot = undefined;
+    if (kind === 'known') this.lastBlocked[fields?.blocked === undefined ? 'delete' : 'add'](name);
     if (kind === 'settings') {
       const { failoverDelay } = this.settings;
       this.settings = { ...defaults, ...fields };
@@ -128,11 +132,11 @@ export class StoredGroup {
       this.longestDelay = Math.max(this.longestDelay, this.settings.failoverDelay);
     } else if (kind === 'members' && record !== undefined) {
       const before = this.members.get(name);
-      const { failing, failures } = fields;
+      const { failing, failures, blocked } = fields;
       const hasRecovered = before?.failing !== undefined && failing === undefined;
       const availableMs = before === undefined || hasRecovered ? nowMs : before.availableMs;
       const joinedMs = before?.joinedMs ?? nowMs;
-      this.members.set(name, { name, lease: record.lease, failing, failures, joinedMs, availableMs });
+      this.members.set(name, { name, lease: record.lease, failing, failures, blocked, joinedMs, availableMs });
     } else if (kind === 'members') this.members.delete(name);
     else if (kind === 'known' && record !== undefined) this.hasLeft.set(name, fields.ended);
     else if (kind === 'known') this.hasLeft.delete(name);

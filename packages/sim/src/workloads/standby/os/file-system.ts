@@ -17,19 +17,17 @@ export function fileSystemOf(self: OsProcess): OperatingSystem['fs'] {
   };
   self.onExit(() => watchdog.close(pid));
   const calls: Record<keyof OperatingSystem['fs'], unknown> = {
-    existsSync: (path: string) => path === watchdogState || files.has(path),
+    existsSync: (path: string) => path === watchdogState || path === '/var/lib' || files.has(path),
     realpathSync: (path: string) => path,
     readdirSync: () => [...host.processes.keys()].map(String),
     readFileSync: (path: string) => kernelFile(host, path) ?? find(path).bytes,
     statSync: (path: string) => {
-      const { bytes, version } = find(path);
-      return { ino: 1, size: bytes.length, mtimeNs: version };
+      const file = files.get(path);
+      return file && { ino: 1, size: file.bytes.length, mtimeNs: file.version, mtimeMs: file.version };
     },
-    writeFileSync: (path: string, bytes: Buffer) => host.writeFile(path, bytes),
-    renameSync: (from: string, to: string) => {
-      files.set(to, find(from));
-      files.delete(from);
-    },
+    lstatSync: () => ({ isSymbolicLink: () => false }),
+    readlinkSync: undefined,
+    writeFileSync: (path: string, data: Buffer | string) => host.writeFile(path, Buffer.from(data)),
     rmSync: (path: string) => files.delete(path),
     openSync: (path: string) => {
       if (path !== watchdogPath) throw new Error(`${path} is not a simulated device`);

@@ -11,11 +11,16 @@ export interface Input {
 }
 
 const scanIntervalMs = 50;
+const retryMs = 1_000;
 
 /** Executes the last complete record at the end of its input. */
 export function deadManSwitch(self: OsProcess, recordEnd: string, exec: Exec): Input {
   const { host } = self;
   const env: Environment = { ...self.env };
+  /** IDs of the undo commands that need no retry. */
+  const done = new Set<string | undefined>();
+  let hasFailed = false;
+  let loop: readonly string[] = [];
   const run = ([line = '', ...rest]: readonly string[]): void => {
     const [name, ...words] = (line.match(/(?:'[^']*'|[^ '])+/g) ?? []).map((word) => word.replaceAll("'", ''));
     if (name === 'export') {
@@ -27,12 +32,28 @@ export function deadManSwitch(self: OsProcess, recordEnd: string, exec: Exec): I
       for (const one of left) one.signal('SIGKILL');
       if (left.length === 0) run(rest);
       else self.after(scanIntervalMs, () => run([line, ...rest]));
-    } else if (name === 'undo') {
+    } else if (name === 'while') {
+      loop = [line, ...rest];
+      hasFailed = false;
+      run(rest);
+    } else if (name === 'attempt' && done.has(words[0])) run(rest);
+    else if (name === 'attempt') {
+      const [id, mustSucceed, ...command] = words;
       const child = host.createProcess({ env, session: self.session });
-      child.onExit(() => self.after(1, () => run(rest)));
-      if (words[2]?.startsWith('kill -USR1'))
-        child.after(1, () => child.exit([host.kill(Number(words[4]), 'SIGUSR1') ? 0 : 1, null]));
-      else exec(child, words);
+      child.onExit(([code]) => {
+        if (code === 0 || mustSucceed === 'false') done.add(id);
+        else hasFailed = true;
+        self.after(1, () => run(rest));
+      });
+      exec(child, command);
+    } else if (name === '$undo_failed' && words[0] === '&&') {
+      if (hasFailed && host.processes.has(Number(words.at(-1)))) self.after(retryMs, () => run(loop));
+      else run(rest.slice(1));
+    } else if (name === '$undo_failed' && !hasFailed) {
+      self.after(1, () => {
+        host.kill(Number(words.at(-1)), 'SIGUSR1');
+        run(rest);
+      });
     } else self.exit([0, null]);
   };
   let last = '';
