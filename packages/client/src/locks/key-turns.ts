@@ -7,7 +7,6 @@
  * 3. A holder's turn ends only once its release is recorded, its key is gone, or its session has
  *    ended. The next caller completes a recorded release first, so it gets a higher fencing token.
  */
-import type { Clock } from '@quorate/base';
 import { acceptSignal } from '../common/check-options.ts';
 import { Semaphore } from '../common/semaphore.ts';
 import { scopeOfSpace } from '../space/op-origins.ts';
@@ -21,8 +20,8 @@ interface Callers {
   holder: { readonly turn: Turn; readonly revision: number } | undefined;
 }
 
-/** The clock stands for the process, of which the simulator runs several. */
-const tables = new WeakMap<Clock, Map<string, Callers>>();
+/** One table per client or embedded member, because two stores can have a lease with the same id. */
+const tables = new WeakMap<object, Map<string, Callers>>();
 
 /** One caller's exclusive use of a key. */
 export class Turn {
@@ -34,8 +33,9 @@ export class Turn {
 
   private constructor({ space, done }: Contender, key: Buffer) {
     this.#done = done;
-    this.#table = tables.get(space.clock) ?? new Map();
-    tables.set(space.clock, this.#table);
+    const { root } = scopeOfSpace(space);
+    this.#table = tables.get(root) ?? new Map();
+    tables.set(root, this.#table);
     this.#id = keyId(space, key);
     this.#callers = this.#table.get(this.#id) ?? { semaphore: new Semaphore(1), count: 0, holder: undefined };
     this.#table.set(this.#id, this.#callers);
@@ -67,7 +67,7 @@ export class Turn {
 
   /** Returns the turn of the key's holder at `revision`, or a new one, unless another caller has it. */
   static resume(session: Contender, key: Buffer, revision: number): Turn | undefined {
-    const holder = tables.get(session.space.clock)?.get(keyId(session.space, key))?.holder;
+    const holder = tables.get(scopeOfSpace(session.space).root)?.get(keyId(session.space, key))?.holder;
     return holder?.revision === revision ? holder.turn : Turn.tryTake(session, key)?.hold(revision);
   }
 

@@ -359,6 +359,16 @@ describe('Mutex', () => {
     expect(await new Mutex(inside, 'lock').tryLock()).toBe(true);
   });
 
+  test('two stores with the same lease id have separate locks', async () => {
+    const { client, sessions, mutexes } = await setup(1);
+    await mutexes[0]!.lock();
+    const other = new MiniCluster();
+    const { lease } = sessions[0]!;
+    other.leases.set(lease, 60);
+    const session = await Session.open(other.client({ clock: client.clock }), { lease });
+    expect(await new Mutex(session, 'lock').tryLock()).toBe(true);
+  });
+
   test('completes a failed unlock in the background', async () => {
     const { cluster, clock, mutexes } = await setup(1);
     await mutexes[0]!.lock();

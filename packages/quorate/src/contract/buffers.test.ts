@@ -184,8 +184,9 @@ const cases: Record<Method, Case> & Record<`${Method} ${string}`, Case> = {
   Mutex: ({ session, key, overwrite }) => overwrite(new Mutex(session, key('a'))).lock(),
   Election: ({ session, key, overwrite }) => overwrite(new Election(session, key('a'))).campaign('7'),
   'Election.campaign': async ({ session, prefix, value, overwrite }) => {
-    await new Election(session, `${prefix}a`).campaign('0');
-    await overwrite(new Election(session, `${prefix}a`).campaign(value('7')));
+    const election = new Election(session, `${prefix}a`);
+    await election.campaign('0');
+    await overwrite(election.campaign(value('7')));
   },
   'Election.proclaim': async ({ session, prefix, value, overwrite }) => {
     const election = new Election(session, `${prefix}a`);
