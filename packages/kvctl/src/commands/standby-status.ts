@@ -33,7 +33,7 @@ export const statusCommand: Command = command({
   more: `Without a group, the exit code can be used for monitoring:
   0  all groups are healthy
   1  a host is failing or missing, or a group has no standby
-  2  a role is vacant, or the cluster is unreachable
+  2  a role is vacant, a host cannot undo a step, or the cluster is unreachable
 `,
   run: async ({ args, flags, line, terminal }) => {
     if (args.length > 1) throw new ExitError(Exit.badArgs, 'standby status takes [group]');
