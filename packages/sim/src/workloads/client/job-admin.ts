@@ -65,7 +65,7 @@ export class Operators extends ClientWorkload {
     const since = this.#observe();
     const optionsFor = (data: string): { id: string } => ({ id: added.get(data)! });
     await queue.addAll(added.keys(), { ...options, ...this.limits(actor), optionsFor });
-    const lost = [...added.values()].find((id) => !since().some((jobs) => jobs.has(id)));
+    const lost = [...added.values()].find((id) => since().every((jobs) => (jobs.get(id)?.state ?? 'dead') === 'dead'));
     this.expect(lost === undefined, () => `addAll() resolved without job ${lost}`);
   }
 
@@ -145,7 +145,8 @@ export class Operators extends ClientWorkload {
       const isLost = job === undefined && previous?.state === 'active' && !this.#handled.has(previous.data);
       this.expect(!isLost, () => `job ${id} was deleted while it was active`);
       const isReplaced = job !== undefined && previous !== undefined && job.data !== previous.data;
-      this.expect(!isReplaced, () => `job ${id} was replaced by another one with its ID`);
+      const mayBeReplaced = previous?.state === 'dead' && (job?.state === 'ready' || job?.state === 'delayed');
+      this.expect(!isReplaced || mayBeReplaced, () => `job ${id} was replaced by another one with its ID`);
     }
     this.#snapshots.push(jobs);
   }

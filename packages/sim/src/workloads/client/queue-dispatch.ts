@@ -303,7 +303,7 @@ export class Dispatch extends ClientWorkload {
     const { key, value, previous } = change;
     const [, , group, name = '', kind, canceledId = ''] = key.split('/');
     if (group === 'ready') this.#indexChanged(change, together);
-    else if (group === 'active') this.#claimChanged(change, kind!);
+    else if (group === 'active' && !(change.value && change.previous)) this.#claimChanged(change, kind!);
     else if (group === 'job') this.#recordChanged(change, name, together);
     else if (group === 'dead') this.#deadChanged(change);
     else if (group === 'progress' && value !== undefined)

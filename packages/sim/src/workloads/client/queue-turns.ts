@@ -48,7 +48,8 @@ export class Turns {
     worker.busyMs = nowMs;
     if (group === 'worker') worker.slots = JSON.parse(change.value || '{}').slots ?? 0;
     if (group === 'worker' || change.value === '') this.reset(nowMs);
-    if (group !== 'active') return [];
+    // A rewritten active key confirms a claim.
+    if (group !== 'active' || (isPut && change.previous !== undefined)) return [];
     worker.claimCount += isPut ? 1 : -1;
     if (!isPut) return [];
     const entry = together.find(({ key }) => /\/(ready|delayed)\//.test(key) && key.endsWith(`-${id}`))!.previous!;
