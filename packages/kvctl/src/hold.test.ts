@@ -30,7 +30,7 @@ const mine = KeyValue.create({
 const before = KeyValue.create({ key: Buffer.from('name/1'), createRevision: 3, lease: 1n });
 
 type Renew = (request: LeaseKeepAliveRequest, serverStream: ServerStream<{ id: bigint; ttl: number }>) => void;
-const renew: Renew = (_, serverStream) => serverStream.send({ id, ttl: 10 });
+const renew: Renew = (request, serverStream) => serverStream.send({ id: request.id, ttl: 10 });
 
 /** A cluster in which the lock is free. */
 function cluster(onRenewal: Renew = renew): FakeCluster {
@@ -44,7 +44,14 @@ function cluster(onRenewal: Renew = renew): FakeCluster {
     })
     .respond(range, { header, kvs: [mine], count: 1 })
     .respond(deleteRange, { header, deleted: 1 })
-    .stream(leaseKeepAlive, onRenewal as never);
+    .stream(leaseKeepAlive, onRenewal as never)
+    .stream(watchService.methods.watch, ({ createRequest }, serverStream) => {
+      serverStream.send({
+        header,
+        watchId: createRequest === undefined ? -1n : 0n,
+        created: createRequest !== undefined,
+      });
+    });
 }
 
 /** A cluster in which another client holds the lock forever. */
@@ -59,10 +66,7 @@ function taken(onRenewal?: Renew): FakeCluster {
         ResponseOp.create({ responseRange: owner }),
       ],
     })
-    .respond(range, owner)
-    .stream(watchService.methods.watch, ({ createRequest }, serverStream) => {
-      if (createRequest !== undefined) serverStream.send({ header, watchId: 0n, created: true });
-    });
+    .respond(range, owner);
 }
 
 const names = (requests: readonly RecordedRequest[]): string[] => requests.map(({ path }) => path.replace(/^.*\//, ''));
@@ -75,6 +79,12 @@ function requestsOf<T>(requests: readonly RecordedRequest[], path: string, codec
 function ownKey(requests: readonly RecordedRequest[]): Buffer {
   const [grant] = requestsOf(requests, leaseGrant.path, leaseGrant.request);
   return Buffer.from(`name/${formatId(grant!.id)}`);
+}
+
+/** A child that exits with code 0 once it has been told to stop. */
+async function exitsWhenStopped({ signals }: { readonly signals: readonly string[] }) {
+  while (signals.length === 0) await new Promise(setImmediate);
+  return { at: 'exit', code: 0 } as const;
 }
 
 /** Interrupts the command once it has called a method whose path ends in `path`. */
@@ -129,24 +139,25 @@ describe('lock', () => {
     expect(names(outcome.requests).slice(-2)).toEqual(['Txn', 'LeaseRevoke']);
   });
 
-  test.each(['SIGTERM', 'SIGINT'] as const)('holds the lock after %s until the command exits', async (name) => {
+  test.each([
+    ['SIGTERM', 3, 3, 'exit status 3'],
+    ['SIGINT', 3, 3, 'exit status 3'],
+    ['SIGHUP', 0, 1, 'context canceled'],
+  ] as const)('stops the command on %s, unlocks after it has exited, and fails', async (name, exitCode, code, text) => {
     const target = cluster();
-    let release = (): void => {};
-    const gone = new Promise<void>((resolve) => {
-      release = resolve;
-    });
-    const { spawned, requests, code } = await target.run('lock name prog', {
-      child: async (spawnedOne) => {
+    const events: string[] = [];
+    const outcome = await target.run('lock name prog', {
+      onRequest: (request) => events.push(...names([request])),
+      child: async (child) => {
         await Promise.resolve();
         target.interrupt(name);
-        setImmediate(() => setImmediate(release));
-        await gone;
-        expect(spawnedOne.signals).toEqual(name === 'SIGTERM' ? ['SIGTERM'] : []);
-        return { at: 'exit', code: 3 };
+        for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate);
+        events.push(...child.signals, 'exit');
+        return { at: 'exit', code: exitCode };
       },
     });
-    expect([code, spawned.length]).toEqual([3, 1]);
-    expect(names(requests).slice(-2)).toEqual(['Txn', 'LeaseRevoke']);
+    expect(outcome).toMatchObject({ code, stderr: `Error: ${text}\n` });
+    expect(events).toEqual(['LeaseGrant', 'Txn', 'Range', name, 'exit', 'Txn', 'LeaseRevoke']);
   });
 
   test('stops waiting for the lock on a signal', async () => {
@@ -180,26 +191,27 @@ describe('lock', () => {
     });
   });
 
-  test('warns when the lock is lost, and lets the running command finish', async () => {
-    let report = (): void => {};
-    const lost = new Promise<void>((resolve) => {
-      report = resolve;
-    });
+  test('passes each renewal to the command, and stops it when the lease is lost', async () => {
     let renewals = 0;
-    const ending: Renew = (_, serverStream) => {
-      renewals += 1;
-      serverStream.send({ id, ttl: renewals < 3 ? 10 : 0 });
-      if (renewals === 3) setImmediate(() => setImmediate(report));
-    };
-    const outcome = cluster(ending).run('lock name prog', {
-      child: async () => {
-        await lost;
-        return { at: 'exit', code: 0 };
-      },
+    const ending: Renew = (request, serverStream) =>
+      serverStream.send({ id: request.id, ttl: ++renewals < 4 ? 10 : 0 });
+    const { code, stderr, spawned } = await cluster(ending).run('lock name prog', { child: exitsWhenStopped });
+    expect([code, stderr]).toEqual([1, 'Error: stopped the command: the lock was lost\n']);
+    const { deadlinesMs } = spawned[0]!;
+    expect(deadlinesMs.at(-2)).toBeGreaterThan(deadlinesMs[0]!);
+    expect(deadlinesMs.at(-1)).toBeLessThan(deadlinesMs.at(-2)!);
+  });
+
+  test('stops the command when the key of the lock is deleted', async () => {
+    const broken = cluster().stream(watchService.methods.watch, ({ createRequest }: WatchRequest, serverStream) => {
+      if (createRequest === undefined) return;
+      serverStream.send({ header, watchId: 0n, created: true });
+      const events = [{ type: 1, kv: KeyValue.create({ key: mine.key, modRevision: 8 }), prevKv: undefined }] as const;
+      serverStream.send({ header: { ...header, revision: 8 }, watchId: 0n, events: [...events] });
     });
-    expect(await outcome).toMatchObject({
-      code: 0,
-      stderr: 'Warning: the lock was lost while the command was running\n',
+    expect(await broken.run('lock name prog', { child: exitsWhenStopped })).toMatchObject({
+      code: 1,
+      stderr: 'Error: stopped the command: the lock was lost\n',
     });
   });
 });
@@ -251,6 +263,7 @@ describe('elect', () => {
 
 test.each([
   ['lock', 'lock takes a lock name argument and an optional command to execute'],
+  ['lock a --stop-timeout 0s b', '--stop-timeout must be positive'],
   ['elect', 'elect takes one election name argument and an optional proposal argument'],
   ['elect a b c', 'elect takes one election name argument and an optional proposal argument'],
   ['elect a', 'no proposal argument but -l not set'],

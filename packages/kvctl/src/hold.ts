@@ -3,12 +3,13 @@ import { LeaseLostError, Session as LeaseSession } from '@quorate/client';
 import { isLeaseNotFound } from '@quorate/client/internal';
 import { Exit, ExitError } from './exit.ts';
 import { aborted, untilInterrupted } from './interrupt.ts';
-import type { Interrupt } from './io.ts';
 import type { Session } from './session.ts';
 
-/** A live lease, and a signal that SIGINT or SIGTERM aborts. */
+/** A live lease, and a signal that an interrupt aborts. */
 export interface Holding {
   readonly lease: LeaseSession;
+  /** The requested TTL in seconds. */
+  readonly ttl: number;
   readonly stop: AbortSignal;
 }
 
@@ -17,7 +18,6 @@ export interface HoldOptions {
   readonly ttl: number;
   /** Error message if the lease is lost while waiting. */
   readonly lost: string;
-  readonly onInterrupt?: (name: Interrupt) => void;
 }
 
 const ttlDefault = 60;
@@ -25,13 +25,14 @@ const ttlDefault = 60;
 /** Runs `body` with a lease, and always revokes the lease afterward. */
 export function hold(
   { client, call, terminal }: Session,
-  { ttl, lost, onInterrupt }: HoldOptions,
+  { ttl: given, lost }: HoldOptions,
   body: (holding: Holding) => Promise<void>,
 ): Promise<void> {
+  const ttl = given > 0 ? given : ttlDefault;
   const run = async (stop: AbortSignal): Promise<void> => {
-    const lease = await LeaseSession.open(client, { ttl: ttl > 0 ? ttl : ttlDefault, signal: stop });
+    const lease = await LeaseSession.open(client, { ttl, signal: stop });
     try {
-      await body({ lease, stop });
+      await body({ lease, ttl, stop });
     } catch (error) {
       throw isLost(error) ? new ExitError(Exit.error, lost) : error;
     } finally {
@@ -40,14 +41,14 @@ export function hold(
       await lease.close(call).catch(() => {});
     }
   };
-  return untilInterrupted(terminal, run, onInterrupt);
+  return untilInterrupted(terminal, run);
 }
 
 function isLost(error: unknown): boolean {
   return error instanceof LeaseLostError || isLeaseNotFound(error);
 }
 
-/** Resolves on SIGINT or SIGTERM. Throws ExitError with `message` if the lease is lost first. */
+/** Resolves on an interrupt. Throws ExitError with `message` if the lease is lost first. */
 export async function untilStopped({ lease, stop }: Holding, message: string): Promise<void> {
   await Promise.race([aborted(stop), aborted(lease.done)]);
   if (!stop.aborted) throw new ExitError(Exit.error, message);

@@ -1,21 +1,14 @@
-/** SIGINT and SIGTERM handling for commands that must clean up before they exit. */
+/** Signal handling for commands that must clean up before they exit. */
 import { Exit, ExitError } from './exit.ts';
-import type { Interrupt, Terminal } from './io.ts';
+import type { Terminal } from './io.ts';
 
 /**
- * Runs `body` with a signal that the first SIGINT or SIGTERM aborts. The abort reason is etcdctl's
+ * Runs `body` with a signal that the first SIGINT, SIGTERM or SIGHUP aborts. The abort reason is etcdctl's
  * `context canceled` error.
  */
-export async function untilInterrupted<T>(
-  terminal: Terminal,
-  body: (stop: AbortSignal) => Promise<T>,
-  onSignal?: (name: Interrupt) => void,
-): Promise<T> {
+export async function untilInterrupted<T>(terminal: Terminal, body: (stop: AbortSignal) => Promise<T>): Promise<T> {
   const abort = new AbortController();
-  const forget = terminal.io.onInterrupt((name) => {
-    abort.abort(new ExitError(Exit.error, 'context canceled'));
-    onSignal?.(name);
-  });
+  const forget = terminal.io.onInterrupt(() => abort.abort(new ExitError(Exit.error, 'context canceled')));
   try {
     return await body(abort.signal);
   } finally {

@@ -16,11 +16,8 @@ describe('programs', () => {
     expect(await spawn(['sh', '-c', '! read -r line'], {}).ended).toEqual({ at: 'exit', code: 0 });
   });
 
-  test('delivers signals to a child', async () => {
-    const child = spawn([process.execPath, '-e', 'setInterval(() => {}, 1000)'], {});
-    child.signal('SIGTERM');
-    expect(await child.ended).toEqual({ at: 'signal', signal: 'SIGTERM' });
-    child.signal('SIGTERM');
+  test('reports the signal that terminated a child', async () => {
+    expect(await spawn(['sh', '-c', 'kill $$'], {}).ended).toEqual({ at: 'signal', signal: 'SIGTERM' });
   });
 
   test.each([
@@ -34,7 +31,6 @@ describe('programs', () => {
     // Linux limits one variable to 32 pages, and macOS limits all of them together to 1 MiB.
     const child = spawn(['sh'], { VALUE: 'x'.repeat(2_100_000) });
     expect(await child.ended).toEqual({ at: 'start', reason: 'E2BIG' });
-    child.signal('SIGTERM');
   });
 });
 
@@ -44,8 +40,9 @@ test('calls the signal handler until it is removed', () => {
   const forget = onInterrupt((name) => reported.push(name));
   process.emit('SIGTERM', 'SIGTERM');
   process.emit('SIGINT', 'SIGINT');
+  process.emit('SIGHUP', 'SIGHUP');
   forget();
-  expect(reported).toEqual(['SIGTERM', 'SIGINT']);
+  expect(reported).toEqual(['SIGTERM', 'SIGINT', 'SIGHUP']);
   expect(process.listenerCount('SIGTERM')).toBe(others);
 });
 

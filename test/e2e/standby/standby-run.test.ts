@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { Client, StandbyAdmin } from 'quorate/client';
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { runKvctl } from '../../support/cli/kvctl.ts';
 import { freePorts } from '../../support/ports.ts';
 import { calm, KvdCluster, kvctlProgram, waitFor } from '../../support/servers/kvd-process.ts';
@@ -84,6 +84,14 @@ describe('a program run with --once', needs('sleep'), () => {
     expect(code).toBe(1);
   });
 
+  test('receives variables whose names a shell would drop', async () => {
+    const variables = { 'db-url': 'primary', word: 'mine' };
+    for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const { stdout } = await once('variables', '--', process.execPath, '-p', 'JSON.stringify(process.env)');
+    expect(JSON.parse(stdout)).toMatchObject(variables);
+  });
+
   test('is named in the error if it does not exist', async () => {
     const { code, log } = await once('none', '--', 'no-such-program');
     expect(log).toContain('no-such-program: not found\n');
@@ -91,7 +99,7 @@ describe('a program run with --once', needs('sleep'), () => {
   });
 });
 
-/** A runner with a long-running program that prints its own PID and that of its guard. */
+/** A runner with a long-running program that prints its own PID and that of its reaper. */
 class Running {
   readonly #child: ChildProcess;
   readonly #exit: Promise<number | string>;
@@ -116,11 +124,12 @@ class Running {
   }
 
   /** Returns the PIDs of the nth start, once the guard has reported it. */
-  started(count = 1): Promise<{ readonly program: number; readonly guard: number }> {
+  started(count = 1): Promise<{ readonly program: number; readonly reaper: number; readonly guard: number }> {
     return waitFor('a program that runs', 30_000, async () => {
       const match = [...this.output.matchAll(/^runs (\d+) (\d+)$/gm)][count - 1];
       if (match === undefined || !this.output.includes(`program started (process ${match[1]})`)) return undefined;
-      return { program: Number(match[1]), guard: Number(match[2]) };
+      const guard = Number(readFileSync(`/proc/${match[2]}/stat`, 'utf8').split(' ')[3]);
+      return { program: Number(match[1]), reaper: Number(match[2]), guard };
     });
   }
 
@@ -176,6 +185,52 @@ describe('a long-running program', needs('sleep'), () => {
     process.kill(guard, 'SIGKILL');
     await running.signal('SIGKILL');
     await gone(program);
+  });
+
+  describe('with descendants in their own sessions', needs('setsid'), () => {
+    const pidFile = (name: string): string => join(directory, `${name}.pid`);
+    const detached = (name: string): string => `setsid sh -c 'echo $$ >${pidFile(name)}; exec sleep 1000'`;
+    const pidOf = (name: string): Promise<number> =>
+      waitFor(
+        name,
+        30_000,
+        async () => (existsSync(pidFile(name)) && Number(readFileSync(pidFile(name), 'utf8'))) || undefined,
+      );
+
+    test.each([
+      ['the runner is stopped', 'SIGTERM', ['runner']],
+      ['the program is killed', 'SIGKILL', ['program']],
+      ['the guard is killed', 'SIGKILL', ['guard']],
+      ['the runner and the guard are killed', 'SIGKILL', ['runner', 'guard']],
+      ['the reaper is killed', 'SIGKILL', ['reaper']],
+      ['all Node.js processes are killed', 'SIGKILL', ['runner', 'guard', 'reaper']],
+    ] as const)('stops them before the undo command when %s', async (_, signal, victims) => {
+      const group = `tree-${victims.join('-')}`;
+      // Only the reaper knows an orphan.
+      const names = victims.at(-1) === 'reaper' ? [`${group}-child`] : [`${group}-child`, `${group}-orphan`];
+      const starts = names.map((name, i) => (i === 0 ? `${detached(name)} &` : `(${detached(name)} &);`));
+      const states = join(directory, `${group}.states`);
+      const undo = `grep -hs '^State:.[^Z]' ${names.map((name) => `/proc/$(cat ${pidFile(name)})/status`).join(' ')} >${states}.new; mv ${states}.new ${states}`;
+      const steps = ['--step', `daemon=${detached(`${group}-daemon`)} & true`, '--undo', `daemon=${undo}`];
+      running = new Running(
+        group,
+        '--once',
+        ...steps,
+        '--',
+        'sh',
+        '-c',
+        `${starts.join(' ')} echo runs $$ $PPID; exec sleep 1000`,
+      );
+      const pids = { runner: running.pid, ...(await running.started()) };
+      const [daemon] = await Promise.all([`${group}-daemon`, ...names].map(pidOf));
+      onTestFinished(() => void process.kill(daemon!, 'SIGKILL'));
+      // Freezing them first keeps one victim from reacting to the death of another.
+      if (victims.length > 1) for (const victim of victims) process.kill(pids[victim], 'SIGSTOP');
+      for (const victim of victims) process.kill(pids[victim], signal);
+      await waitFor('the undo command', 30_000, async () => existsSync(states) || undefined);
+      expect(readFileSync(states, 'utf8')).toBe('');
+      expect(readFileSync(`/proc/${daemon}/status`, 'utf8')).toMatch(/^State:.S/m);
+    });
   });
 
   describe('with a disk that only the active member may mount', () => {

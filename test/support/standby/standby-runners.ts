@@ -25,7 +25,8 @@ const script = `
 exec 9>>"$DIRECTORY/lock"
 flock --nonblock 9 && [ "$(ls -d "$DIRECTORY"/address-*)" = "$DIRECTORY/address-$STANDBY_MEMBER" ] && alone=true || alone=false
 read -r now rest </proc/uptime
-echo "{\\"member\\":\\"$STANDBY_MEMBER\\",\\"token\\":$STANDBY_TOKEN,\\"at\\":$now,\\"pid\\":$$,\\"guard\\":$PPID,\\"isAlone\\":$alone}" >>"$DIRECTORY/starts"
+read -r _ _ _ guard _ </proc/$PPID/stat
+echo "{\\"member\\":\\"$STANDBY_MEMBER\\",\\"token\\":$STANDBY_TOKEN,\\"at\\":$now,\\"pid\\":$$,\\"guard\\":$guard,\\"isAlone\\":$alone}" >>"$DIRECTORY/starts"
 [ "$STANDBY_MEMBER" = stubborn ] && trap '' TERM
 exec sleep 1000000
 `;

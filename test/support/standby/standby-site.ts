@@ -14,7 +14,8 @@ import { WatchdogPipe } from './watchdog-pipe.ts';
 /** Holds a file lock while it runs, which reveals a second instance. */
 const begin = `exec 9>>"$PLACE/$STANDBY_GROUP.lock"
 flock --nonblock 9 && alone=true || alone=false
-echo "{\\"group\\":\\"$STANDBY_GROUP\\",\\"host\\":\\"$STANDBY_MEMBER\\",\\"pid\\":$$,\\"guard\\":$PPID,\\"alone\\":$alone}" >>"$PLACE/starts"
+read -r _ _ _ guard _ </proc/$PPID/stat
+echo "{\\"group\\":\\"$STANDBY_GROUP\\",\\"host\\":\\"$STANDBY_MEMBER\\",\\"pid\\":$$,\\"guard\\":$guard,\\"alone\\":$alone}" >>"$PLACE/starts"
 `;
 /** The second program ignores SIGTERM, and the third has a child that does. */
 const programs = [

@@ -74,7 +74,7 @@ export class Predecessors {
     const { kv, header } =
       previous.kv === undefined || this.#isContender(previous.kv) ? previous : await this.#holder();
     if (kv === undefined) return header;
-    await this.#waitForDeletion(kv, header);
+    await waitForDeletion(this.#space, kv, { foundAt: header, signal: this.#signal });
     return undefined;
   }
 
@@ -108,27 +108,31 @@ export class Predecessors {
       }
     }
   }
+}
 
-  async #waitForDeletion({ key, createRevision }: KeyValue, foundAt: ResponseHeader): Promise<void> {
-    const space = this.#space;
-    const deleted = new AbortController();
-    let loadCount = 0;
-    const consumer: RangeConsumer = {
-      load: async (call) => {
-        if (loadCount++ === 0) return foundAt;
-        const { kvs, header } = await space.kv.get(key, { keysOnly: true }, call);
-        if (kvs[0]?.createRevision !== createRevision) deleted.abort();
-        return header;
-      },
-      apply: (events) => {
-        if (events.some(({ type }) => type === EventEventType.DELETE)) deleted.abort();
-      },
-    };
-    const range = { prefix: key, end: Buffer.concat([key, Buffer.alloc(1)]) };
-    await within({ clock: space.clock, others: [this.#signal, deleted.signal] }, {}, (signal) =>
-      new RangeFollower(space, consumer, { ...followOptions, ...range, signal }).follow(),
-    );
-    this.#signal.throwIfAborted();
-    if (!deleted.signal.aborted) throw new ClosedError();
-  }
+/** Resolves once a key, which the read `foundAt` returned, is deleted. Waits out outages until the signal is aborted. */
+export async function waitForDeletion(
+  space: Space,
+  { key, createRevision }: KeyValue,
+  { foundAt, signal }: { readonly foundAt: ResponseHeader; readonly signal: AbortSignal },
+): Promise<void> {
+  const deleted = new AbortController();
+  let loadCount = 0;
+  const consumer: RangeConsumer = {
+    load: async (call) => {
+      if (loadCount++ === 0) return foundAt;
+      const { kvs, header } = await space.kv.get(key, { keysOnly: true }, call);
+      if (kvs[0]?.createRevision !== createRevision) deleted.abort();
+      return header;
+    },
+    apply: (events) => {
+      if (events.some(({ type }) => type === EventEventType.DELETE)) deleted.abort();
+    },
+  };
+  const range = { prefix: key, end: Buffer.concat([key, Buffer.alloc(1)]) };
+  await within({ clock: space.clock, others: [signal, deleted.signal] }, {}, (following) =>
+    new RangeFollower(space, consumer, { ...followOptions, ...range, signal: following }).follow(),
+  );
+  signal.throwIfAborted();
+  if (!deleted.signal.aborted) throw new ClosedError();
 }

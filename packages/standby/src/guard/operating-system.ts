@@ -14,7 +14,7 @@ export interface OperatingSystem {
   readonly clock: Clock;
   readonly process: Pick<
     NodeJS.Process,
-    'pid' | 'env' | 'execPath' | 'kill' | 'on' | 'stderr' | 'connected' | 'send' | 'disconnect'
+    'pid' | 'platform' | 'env' | 'execPath' | 'kill' | 'exit' | 'on' | 'stderr' | 'connected' | 'send' | 'disconnect'
   >;
   readonly fs: Pick<typeof fs, `${FileCall | LinkCall | DescriptorCall}Sync`>;
   spawn(file: string, args: readonly string[], options: SpawnOptions): ChildProcess;

@@ -3,16 +3,13 @@
  * that it started.
  */
 import type { Clock, Timer } from '@quorate/base';
+import type { Processes } from './process-tree.ts';
 import type { Argv, ChildEnd } from './protocol.ts';
 
 /** The processes of a command. */
-export interface Launched {
-  /** Undefined if the command could not be started. */
-  readonly pid: number | undefined;
-  /** Signals all remaining processes. */
-  signal(name: 'SIGTERM' | 'SIGKILL'): void;
-  /** Checks whether any process remains. */
-  isAlive(): boolean;
+export interface Launched extends Processes {
+  /** Calls `fn` once the main process exists, which may be immediately, or never if it cannot be started. */
+  whenStarted(fn: (pid: number) => void): void;
 }
 
 /** Starts a command. Calls `onEnd` asynchronously when its main process exits. */
@@ -55,8 +52,8 @@ export class RunningCommand {
     });
   }
 
-  get pid(): number | undefined {
-    return this.#launched.pid;
+  whenStarted(fn: (pid: number) => void): void {
+    this.#launched.whenStarted(fn);
   }
 
   /** Sends SIGTERM, then SIGKILL after `graceMs`. Resolves to true if SIGKILL was needed. */

@@ -47,7 +47,7 @@ class FakeHost {
     this.alive.add(name);
     if (lastsMs !== undefined) this.clock.after(lastsMs, () => end(ended(code)));
     return {
-      pid: 100,
+      whenStarted: (fn) => fn(100),
       isAlive: () => this.alive.has(name),
       signal: (signal) => {
         if (signal === 'SIGKILL') {

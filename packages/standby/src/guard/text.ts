@@ -6,6 +6,7 @@ export function guardText(message: FromGuard): string | undefined {
   switch (message.kind) {
     case 'ready':
     case 'heard':
+    case 'reaping':
     case 'launched':
     case 'gone':
     case 'armed':

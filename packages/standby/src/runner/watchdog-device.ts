@@ -2,7 +2,7 @@
 import { existsSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import { type OperatingSystem, realSystem } from '../guard/operating-system.ts';
-import { hasProcessWith } from '../guard/process-session.ts';
+import { hasProcessWith } from '../guard/process-list.ts';
 import { canBeWatchdog, closeWatchdog, openWatchdog } from '../guard/watchdog.ts';
 
 const sysfsDirectory = '/sys/class/watchdog';

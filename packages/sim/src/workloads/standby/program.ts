@@ -186,7 +186,9 @@ export class Program extends StepChecks implements Instance {
     this.#follow(self, index, isProgram);
     if (chance(random, 20)) {
       this.processesChanged(index, 1);
-      this.#follow(self.host.createProcess({ env: self.env, session: self.session }), index, false);
+      // Only a reaper can keep track of a process that has its own session and no parent.
+      const session = stays && chance(random, 50) ? {} : { session: self.session };
+      this.#follow(self.host.createProcess({ env: self.env, parent: self.parent, ...session }), index, false);
     }
     if (monitor !== undefined && monitor.startMs! > 0 && this.#misbehaves(30))
       this.#badChecks.set(index, 1 + random.below(3));

@@ -46,7 +46,7 @@ function kernelFile({ processes, watchdog }: Host, path: string): string | undef
   const [, directory, pid, file] = path.split('/');
   const found = directory === 'proc' ? processes.get(Number(pid)) : undefined;
   if (found === undefined) return undefined;
-  if (file === 'stat') return `${pid} (a) b) S 1 ${pid} ${found.session} 0`;
+  if (file === 'stat') return `${pid} (a) b) S ${found.parent ?? 1} ${pid} ${found.session}${' 0'.repeat(15)} ${pid}`;
   return Object.entries(found.env)
     .map(([name, value]) => `${name}=${value}\0`)
     .join('');

@@ -14,6 +14,8 @@ export interface ProcessOptions {
   readonly env: Environment;
   /** The session to join, in a process group of its own. By default, it starts a new session. */
   readonly session?: number;
+  /** Set only below a reaper, because no other parent is looked up. */
+  readonly parent?: number | undefined;
   /** The process of a simulated application, if it is one. */
   readonly sim?: SimProcess;
 }
@@ -60,6 +62,10 @@ export class Host {
     return target !== undefined;
   }
 
+  childrenOf(pid: number): OsProcess[] {
+    return [...this.processes.values()].filter(({ parent }) => parent === pid);
+  }
+
   writeFile(path: string, bytes: Buffer): void {
     this.files.set(path, { bytes, version: ++this.#writeCount });
   }
@@ -82,6 +88,7 @@ export class OsProcess {
   readonly host: Host;
   readonly pid: number;
   readonly session: number;
+  readonly parent: number | undefined;
   readonly env: Environment;
   readonly sim: SimProcess;
   readonly clock: Clock;
@@ -96,10 +103,15 @@ export class OsProcess {
   onReaped: ((exit: Exit) => void) | undefined;
   #exit: Exit = [null, 'SIGKILL'];
 
-  constructor(host: Host, pid: number, { env, session = pid, sim = new SimProcess(host.scheduler) }: ProcessOptions) {
+  constructor(
+    host: Host,
+    pid: number,
+    { env, parent, session = pid, sim = new SimProcess(host.scheduler) }: ProcessOptions,
+  ) {
     this.host = host;
     this.pid = pid;
     this.session = session;
+    this.parent = parent;
     this.env = env;
     this.sim = sim;
     this.clock = host.clock.forProcess(sim.guard);

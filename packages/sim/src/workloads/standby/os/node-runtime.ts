@@ -10,6 +10,7 @@ import { Pipe } from '../../../apps/pipe.ts';
 import { logUniform } from '../../../cluster/random.ts';
 import { fileSystemOf } from './file-system.ts';
 import type { OsProcess } from './host.ts';
+import { reaper } from './reaper.ts';
 import { deadManSwitch, type Exec, watchdogHolder } from './shell-scripts.ts';
 
 /** Runs the commands of a runner and its descendants, and observes them. */
@@ -23,6 +24,7 @@ export interface Service {
 /** Maximum time that Node.js takes to start. */
 const startupMsMax = 200;
 const execPath = '/usr/bin/node';
+const reaperProgram = 'reaper.js';
 const idlePollMs = 100;
 
 export class NodeRuntime {
@@ -41,7 +43,15 @@ export class NodeRuntime {
       if (!host.kill(target, signal)) throw new Error('kill ESRCH');
     };
     const stderr = Object.assign(new EventEmitter(), { write: () => true });
-    this.#process = Object.assign(new EventEmitter(), { pid, env, execPath, kill, stderr, connected: false });
+    this.#process = Object.assign(new EventEmitter(), {
+      pid,
+      platform: 'linux',
+      env,
+      execPath,
+      kill,
+      stderr,
+      connected: false,
+    });
     this.#process.on('newListener', (name: string) => {
       if (name.startsWith('SIG')) self.handlers.set(name, () => this.#process.emit(name));
     });
@@ -95,6 +105,7 @@ export class NodeRuntime {
         handle.emit('exit', ...exit);
       }),
     );
+    if (args[0] === reaperProgram) return reaper(child, self, handle, this.#service.exec);
     this.#service.spawned(child, file === execPath);
     if (file === execPath) return this.#startGuard(child, handle);
     const words = args.slice(3);
@@ -126,7 +137,7 @@ export class NodeRuntime {
     };
     Object.assign(childEnd, { send: reply });
     child.after(logUniform(child.host.random, 20, startupMsMax), () => {
-      new Guard(guard.os).start();
+      new Guard(guard.os, reaperProgram).start();
       if (childEnd.connected) childEnd.once('disconnect', () => guard.#exitWhenIdle());
       else guard.#exitWhenIdle();
     });

@@ -32,6 +32,9 @@ export function deadManSwitch(self: OsProcess, recordEnd: string, exec: Exec): I
       for (const one of left) one.signal('SIGKILL');
       if (left.length === 0) run(rest);
       else self.after(scanIntervalMs, () => run([line, ...rest]));
+    } else if (name === 'await_reapers') {
+      if (words.some((pid) => host.processes.has(Number(pid)))) self.after(scanIntervalMs, () => run([line, ...rest]));
+      else run(rest);
     } else if (name === 'while') {
       loop = [line, ...rest];
       hasFailed = false;
@@ -79,6 +82,6 @@ export function watchdogHolder(self: OsProcess, tenths: number): Input {
   return { write: () => {}, close: () => self.after(tenths * 100, () => self.exit([0, null])) };
 }
 
-function ignoreSignals({ handlers }: OsProcess): void {
+export function ignoreSignals({ handlers }: OsProcess): void {
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) handlers.set(signal, () => {});
 }
