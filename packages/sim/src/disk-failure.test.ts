@@ -1,7 +1,7 @@
 /** A member's reaction to a disk that fails, in virtual time. */
 import { silentLogger, silentMeter } from '@quorate/base';
-import { openSessionMethod, Status } from '@quorate/proto';
-import { guardedMethods, MemberChannel, memberDefaults } from '@quorate/server';
+import { Status, services } from '@quorate/proto';
+import { guardedMethods, MemberChannel, memberDefaults, memberServices } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { SimCluster } from './cluster/sim-cluster.ts';
 import { injectedError } from './cluster/sim-disk.ts';
@@ -27,16 +27,27 @@ test('a call that waits for a failing store commit gets UNAVAILABLE, and nothing
   await cluster.runUntil('a leader', () => cluster.converged(), 30_000);
   await cluster.run(1_000);
   const clock = host.clock.forProcess(host.process!.guard);
-  const { methods } = guardedMethods(host.running!, [], { clock, meter: silentMeter, guards: [] });
+  const { methods } = guardedMethods(host.running!, memberServices(host.running!), {
+    clock,
+    meter: silentMeter,
+    guards: [],
+  });
   const channel = new MemberChannel(methods, { clock, logger: silentLogger });
+  const attempt = { timeoutMs: undefined, signal: undefined, metadata: {} };
+  const { memberAdd, memberRemove } = services.cluster.methods;
+  const learner = memberAdd.request.encode({ peerURLs: ['http://learner:2380'], isLearner: true });
+  const added = channel.unary(memberAdd.path, learner, attempt);
+  await cluster.run(1_000);
+  const { id } = memberAdd.response.decode(await added).member!;
   host.at('backendBeforeCommit', () => {
     throw injectedError('backend', 'ENOSPC');
   });
-  const attempt = { timeoutMs: undefined, signal: undefined, metadata: {} };
   let failure: unknown;
 
-  // The first session enables exactly-once writes, which waits for a commit.
-  channel.unary(openSessionMethod.path, Buffer.alloc(0), attempt).catch((error: unknown) => (failure = error));
+  // The removal of a member waits for a commit.
+  channel
+    .unary(memberRemove.path, memberRemove.request.encode({ id }), attempt)
+    .catch((error: unknown) => (failure = error));
   await cluster.run(1_000);
 
   expect([host.alive, failure]).toMatchObject([false, { status: Status.UNAVAILABLE }]);

@@ -240,7 +240,6 @@ describe('a changed CA file', () => {
     ['starts with a corrupt certificate', (ca) => corrupt + ca],
     ['has only a key', () => keyPair().privateKey.export({ type: 'pkcs8', format: 'pem' })],
     ['is in DER', derOf],
-    ['is in UTF-16', (ca) => Buffer.from(`\ufeff${ca}`, 'utf16le')],
   ])('does not replace the CAs if it %s', async (_, contentOf) => {
     const { ca, path, issue } = authority();
     const { port } = await listen({ ...pair('server', issue('server')), trustedCaFile: path });
@@ -249,11 +248,12 @@ describe('a changed CA file', () => {
     expect(logged).toMatchObject([{ facts: { error: `${path} contains no PEM certificate` } }]);
   });
 
-  test.each<[string, (ca: string) => string]>([
+  test.each<[string, (ca: string) => string | Buffer]>([
     ['a TRUSTED CERTIFICATE', (ca) => ca.replaceAll('CERTIFICATE', 'TRUSTED CERTIFICATE')],
     ['an X509 CERTIFICATE', (ca) => ca.replaceAll('CERTIFICATE', 'X509 CERTIFICATE')],
     ['CRLF line endings', (ca) => ca.replaceAll('\n', '\r\n')],
     ['a byte order mark', (ca) => `\ufeff${ca}`],
+    ['UTF-16 text', (ca) => Buffer.from(`\ufeff${ca}`, 'utf16le')],
     ['no final newline', (ca) => ca.trimEnd()],
     ['comments', (ca) => `# Zürich\nBag Attributes\n\n${ca}# end`],
     ['a key first', (ca) => keyPair().privateKey.export({ type: 'pkcs8', format: 'pem' }) + ca],
