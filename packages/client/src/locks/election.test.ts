@@ -114,6 +114,22 @@ describe('Election', () => {
     },
   );
 
+  test.each(['after a proclamation', 'through a second handle'])(
+    'completes a failed resignation in the background %s',
+    async (how) => {
+      const { cluster, clock, sessions, elections } = await setup(1);
+      let leader = elections[0]!;
+      await leader.campaign('a');
+      if (how === 'after a proclamation') await leader.proclaim('b');
+      else leader = Election.resume(sessions[0]!, 'post', leader.position!);
+      cluster.network.dropsRequest = (path) => path.endsWith('Txn');
+      await expect(clock.settle(leader.resign({ timeoutMs: 100 }))).rejects.toThrow('deadline');
+      cluster.network.dropsRequest = () => false;
+      await clock.run(2_000);
+      expect([cluster.state, elections[0]!.isLeader]).toEqual([{}, false]);
+    },
+  );
+
   test('an aborted campaign leaves no key', async () => {
     const { cluster, clock, elections } = await setup(2);
     await elections[0]!.campaign('a');

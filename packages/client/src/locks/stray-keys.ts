@@ -2,7 +2,7 @@
  * Deletes the lock and election keys that delayed requests create. Without exactly-once writes, a
  * request whose outcome was unknown may be applied after its caller has released the lock. No
  * comparison can prevent that, and the key would block the lock until the session ends. Also
- * tracks the keys that a delayed release may still delete.
+ * tracks the keys that a delayed release may still delete, and completes those releases.
  */
 import { type Clock, sleep } from '@quorate/base';
 import { compare, op } from '../kv/txn.ts';
@@ -78,7 +78,7 @@ export class StrayKeys {
     };
   }
 
-  /** Deletes the key whenever it has this value and no user, until the session ends. */
+  /** Completes the key's release, and deletes it whenever it has this value and no user, until the session ends. */
   suspect(session: Contender, key: Buffer, value: Buffer): void {
     const id = keyId(session.space, key);
     const known = this.#suspects.get(id);
@@ -96,8 +96,21 @@ export class StrayKeys {
       await sleep(space.clock, Math.max(intervalMinMs, ageMs / 8), done);
       if (done.aborted) return;
       // A failed check is repeated at the next interval.
-      await this.#deleteIfStray(session, key, suspect).catch(() => undefined);
+      await this.#completeRelease(session, key)
+        .then(() => this.#deleteIfStray(session, key, suspect))
+        .catch(() => undefined);
     }
+  }
+
+  /** No caller adopts a released position, so neither its value nor the key's users matter. */
+  async #completeRelease({ space, done }: Contender, key: Buffer): Promise<void> {
+    const id = keyId(space, key);
+    const revision = this.unfinishedRelease(id);
+    if (revision === undefined) return;
+    const finish = this.startRelease(id, revision);
+    const release = { compare: [compare.createRevision(key, '=', revision)], success: [op.delete(key)] };
+    await space.kv.txn(release, { timeoutMs, signal: done });
+    finish();
   }
 
   async #deleteIfStray({ space, done }: Contender, key: Buffer, { values }: Suspect): Promise<void> {
