@@ -284,6 +284,29 @@ test.each(Object.entries({ lock, election, job }))(
     }),
 );
 
+test.each([
+  { log: 'is fully committed', puts: 1 },
+  { log: 'has an uncommitted entry', puts: 2 },
+])("a follower keeps its lock if the leader's disk fills last, while its log $log", ({ puts }) =>
+  embedded('follower', async ({ cluster, full, healthy }) => {
+    const holders = new Holders(cluster, lock);
+    await holders.enter('holder', full);
+    await holders.enter('waiter', healthy[0]);
+    const leader = healthy.find(({ host }) => host.running!.leadership.isLeader)!;
+    for (const host of cluster.members) setFull(host, host !== leader.host);
+    for (let i = 0; i < puts; i++) {
+      start(leader, ({ db }) => db.kv.put('event', 'value'));
+      await cluster.scheduler.sleep(1_000);
+    }
+    // The leader rejects all further writes, so it never stalls itself.
+    setFull(leader.host, true);
+    await cluster.scheduler.sleep(3 * ttlMs);
+    for (const host of cluster.members) setFull(host, false);
+    await cluster.scheduler.sleep(2 * ttlMs);
+    expect(holders.events).toEqual(['holder wins']);
+  }),
+);
+
 describe('a lock on a follower', () => {
   /** Repeats `fault` at every phase of the renewals. Resolves with what has happened to the lock. */
   async function eventsUnder(fault: (host: SimMember, cluster: SimCluster) => Promise<void>): Promise<string[]> {

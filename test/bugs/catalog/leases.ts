@@ -141,7 +141,7 @@ export const leases: readonly Bug[] = [
     fault: 'When all disks are full, the callers of followers lose their locks and jobs.',
     file: 'packages/server/src/services/peer-events.ts',
     test: 'packages/sim/src/full-member.test.ts',
-    from: 'if (!live.isStalled) return PeerLeaseResponse.create();',
+    from: 'if (!live.isStalled && !consensus.node.commitProbe.check()) return PeerLeaseResponse.create();',
     to: 'return PeerLeaseResponse.create();',
   },
   {
