@@ -47,7 +47,6 @@ export class Launcher {
   begin({ steps }: Plan, limits: LeaseLimits): void {
     this.#steps = steps;
     this.renewed(limits);
-    this.keepSpares(steps.filter(({ stays }) => stays).length);
   }
 
   renewed({ stopAtMs }: LeaseLimits): void {
