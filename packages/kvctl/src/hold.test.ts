@@ -202,6 +202,14 @@ describe('lock', () => {
     expect(deadlinesMs.at(-1)).toBeLessThan(deadlinesMs.at(-2)!);
   });
 
+  test('warns at once about a process that it cannot kill, and that the lock is lost', async () => {
+    const expired: Renew = (request, serverStream) => serverStream.send({ id: request.id, ttl: 0 });
+    const { stderr } = await cluster(expired).run('lock name prog', {
+      child: (child) => exitsWhenStopped(child).finally(child.onUnkillable),
+    });
+    expect(stderr).toMatch(/^Warning: cannot kill a process .*: stop it manually, because the lock was lost\n/);
+  });
+
   test('stops the command when the key of the lock is deleted', async () => {
     const broken = cluster().stream(watchService.methods.watch, ({ createRequest }: WatchRequest, serverStream) => {
       if (createRequest === undefined) return;

@@ -14,6 +14,7 @@ export interface ReaperListener {
   finished?(end: ChildEnd): void;
   overdue?(): void;
   waiting?(): void;
+  unkillable?(): void;
 }
 
 interface Run {

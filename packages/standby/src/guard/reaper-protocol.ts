@@ -41,5 +41,7 @@ export type FromReaper =
   | { readonly kind: 'ended'; readonly end: ChildEnd; readonly isFinished: boolean }
   /** The command has succeeded, but its background processes are still running. */
   | { readonly kind: 'waiting' }
+  /** A process has survived the reaper's SIGKILL. */
+  | { readonly kind: 'unkillable' }
   /** The processes that outlived the main process have exited. */
   | { readonly kind: 'finished' };

@@ -17,6 +17,8 @@ export type Launch = (command: Argv, onEnd: (end: ChildEnd) => void) => Launched
 
 /** Interval between checks for remaining processes after the main process has exited. */
 const pollIntervalMs = 50;
+/** Time after which SIGKILL counts as failed. A process with much memory takes seconds to exit. */
+const killTimeoutMs = 5_000;
 
 export class RunningCommand {
   /** Resolves when the main process has exited. */
@@ -27,6 +29,8 @@ export class RunningCommand {
   readonly #launched: Launched;
   #markGone: () => void = () => {};
   #nextPoll: Timer | undefined;
+  #killTimer: Timer | undefined;
+  #onKillFailed: () => void = () => {};
   #state: 'runs' | 'ended' | 'gone' = 'runs';
   #order: 'none' | 'stop' | 'kill' = 'none';
 
@@ -56,6 +60,11 @@ export class RunningCommand {
     this.#launched.whenStarted(fn);
   }
 
+  /** Calls `fn` once if a process survives SIGKILL, as another user's does. The wait for it continues. */
+  whenKillFails(fn: () => void): void {
+    this.#onKillFailed = fn;
+  }
+
   /** Sends SIGTERM, then SIGKILL after `graceMs`. Resolves to true if SIGKILL was needed. */
   async stop(graceMs: number): Promise<boolean> {
     if (this.#state === 'gone') return false;
@@ -74,6 +83,7 @@ export class RunningCommand {
   kill(): void {
     if (this.#state === 'gone') return;
     this.#order = 'kill';
+    this.#killTimer ??= this.#clock.after(killTimeoutMs, () => this.#onKillFailed());
     this.#launched.signal('SIGKILL');
     this.#poll();
   }
@@ -84,6 +94,7 @@ export class RunningCommand {
     if (this.#state !== 'ended') return;
     if (!this.#launched.isAlive()) {
       this.#state = 'gone';
+      this.#killTimer?.cancel();
       this.#markGone();
       return;
     }

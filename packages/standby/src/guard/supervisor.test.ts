@@ -14,6 +14,8 @@ interface Behavior {
   readonly stopsAfterMs?: number;
   /** Time for which its background processes outlive it. */
   readonly leavesForMs?: number;
+  /** True if SIGKILL has no effect, as on another user's process. */
+  readonly isUnkillable?: true;
 }
 
 const ended = (code = 0): ChildEnd => ({ at: 'exit', code });
@@ -50,6 +52,7 @@ class FakeHost {
       whenStarted: (fn) => fn(100),
       isAlive: () => this.alive.has(name),
       signal: (signal) => {
+        if (this.#behaviors[name]?.isUnkillable === true) return;
         if (signal === 'SIGKILL') {
           this.alive.delete(name);
           this.clock.after(0, () => end({ at: 'signal', signal }));
@@ -177,6 +180,18 @@ describe('stopping', () => {
     expect([host.alive.size, host.hasStopped]).toEqual([1, false]);
     await host.clock.run(100);
     expect([host.alive.size, host.hasStopped]).toEqual([0, true]);
+  });
+
+  test('reports a step that survives SIGKILL, and waits for it', async () => {
+    const host = new FakeHost({ program: { isUnkillable: true, lastsMs: 20_000 } });
+    host.supervise({}).stop({ why: 'order' });
+    await host.clock.run(19_000);
+    expect(host.reported.splice(0).slice(-2)).toEqual([
+      { kind: 'stopping', reason: { why: 'order' } },
+      { kind: 'unkillable', step: 'program' },
+    ]);
+    await host.clock.run(1_000);
+    expect([host.reported.some(({ kind }) => kind === 'unblocked'), host.hasStopped]).toEqual([true, true]);
   });
 
   test('stops when no renewal arrives, and divides the remaining time among the steps', async () => {

@@ -26,6 +26,8 @@ export function guardText(message: FromGuard): string | undefined {
       return `stopping the program: ${reasonText(message.reason)}`;
     case 'killed':
       return `${message.step} did not stop in time and was killed`;
+    case 'unkillable':
+      return `cannot kill a process of ${message.step}, which may belong to another user or hang in I/O: stop it manually`;
     case 'undone':
       return `undo of ${message.step} ${endText(message.end)}`;
     case 'blocked':
