@@ -202,8 +202,10 @@ describe('lock', () => {
     expect(deadlinesMs.at(-1)).toBeLessThan(deadlinesMs.at(-2)!);
   });
 
-  test('warns at once about a process that it cannot kill, and that the lock is lost', async () => {
-    const expired: Renew = (request, serverStream) => serverStream.send({ id: request.id, ttl: 0 });
+  test('warns about a process that it cannot kill, and that the lock is lost', async () => {
+    let renewals = 0;
+    const expired: Renew = (request, serverStream) =>
+      serverStream.send({ id: request.id, ttl: ++renewals < 4 ? 10 : 0 });
     const { stderr } = await cluster(expired).run('lock name prog', {
       child: (child) => exitsWhenStopped(child).finally(child.onUnkillable),
     });
