@@ -88,6 +88,41 @@ test.each([
   expect(started.slice(one.active)).toEqual(['new', 'new']);
 });
 
+test('an interrupted job can wait for the result of another one', async () => {
+  const cluster = new QueueCluster<string>();
+  const options = { attempts: 2, backoffMs: 0, keepResultMs: 600_000 };
+  await cluster.queue.add('parent', { ...options, id: 'parent', priority: 1 });
+  await cluster.queue.add('child', { ...options, id: 'child' });
+  await crash(cluster, 1);
+  const completed: string[] = [];
+  const handler: JobHandler<string> = async ({ id }) => {
+    if (id === 'parent') await cluster.queue.result('child');
+    completed.push(id);
+  };
+  cluster.work(handler, { concurrency: 8 });
+  await cluster.clock.run(65_000);
+
+  expect(completed).toEqual(['child', 'parent']);
+});
+
+test.each([
+  { attempts: 2, crashes: 1 },
+  { attempts: 5, crashes: 3 },
+])('a job that hangs delays the next one by a minute for each of its $crashes crashes', async (one) => {
+  const cluster = new QueueCluster<string>();
+  await cluster.queue.addAll(healthy, { attempts: one.attempts, backoffMs: 0 });
+  await crash(cluster, one.crashes);
+  cluster.work(never, { concurrency: 8 });
+  await cluster.clock.run(5_500);
+  const activeCounts: number[] = [];
+  for (const _ of healthy) {
+    activeCounts.push((await cluster.queue.counts()).active);
+    await cluster.clock.run(one.crashes * 60_000);
+  }
+
+  expect(activeCounts).toEqual([1, 2, 3, 4]);
+});
+
 test('the rate of deferrals does not grow with the number of waiting jobs', async () => {
   const cluster = new QueueCluster<string>();
   await cluster.settle(cluster.queue.addAll(Array(200).fill('a'), { attempts: 2 }));

@@ -12,6 +12,13 @@ import type { StoredJob } from '../stored-job.ts';
 
 type Attempts = Pick<StoredJob<unknown>, 'attempts' | 'failed' | 'error'>;
 
+interface Turn {
+  readonly isIsolated: boolean;
+  readonly expiresAtMs: number;
+}
+
+/** Turns expire, because a handler may hang, run for hours, or wait for a suspect that its turn keeps out. */
+const turnMsPerCrash = 60_000;
 const deferralMinMs = 1_000;
 /** Deferred jobs become due this far apart, so that their rate of writes does not grow with their number. */
 const deferralSpacingMs = 100;
@@ -31,11 +38,10 @@ export function exonerated<Job extends Attempts>(job: Job): Job {
   return isSuspect(job) ? { ...job, error: { ...job.error, crashes: undefined } } : job;
 }
 
-/** Invariant: an isolated suspect is the only suspect that the workers of its handle are running. */
+/** Invariant: an isolated suspect shares its turn with no other suspect on the same handle. */
 export class CrashIsolation {
   readonly #clock: Clock;
-  #runningCount = 0;
-  #isRunningIsolated = false;
+  readonly #turns = new Set<Turn>();
   #deferredUntilMs = Number.NEGATIVE_INFINITY;
 
   /** A crash interrupts the jobs of all queues, so the workers of a handle and its namespaces share one object. */
@@ -52,12 +58,19 @@ export class CrashIsolation {
 
   /** Returns the function that ends the suspect's turn, or undefined if it cannot run now. */
   tryEnter(suspect: Attempts): (() => void) | undefined {
+    const nowMs = this.#clock.nowMs();
+    const crashCount = crashCountOf(suspect);
     // This includes every last attempt.
-    const isIsolated = crashCountOf(suspect) >= suspect.attempts - suspect.failed;
-    if (this.#runningCount > 0 && (isIsolated || this.#isRunningIsolated)) return undefined;
-    this.#runningCount++;
-    this.#isRunningIsolated = isIsolated;
-    return () => void this.#runningCount--;
+    const isIsolated = crashCount >= suspect.attempts - suspect.failed;
+    // The first turn that has not expired decides, because an isolated one is the only such turn.
+    for (const other of this.#turns) {
+      if (other.expiresAtMs <= nowMs) this.#turns.delete(other);
+      else if (isIsolated || other.isIsolated) return undefined;
+      else break;
+    }
+    const turn = { isIsolated, expiresAtMs: nowMs + crashCount * turnMsPerCrash };
+    this.#turns.add(turn);
+    return () => void this.#turns.delete(turn);
   }
 
   /** Returns the delay for a suspect that cannot run now. */
