@@ -254,6 +254,7 @@ const recipes: Functions = {
     get: (history, o) => history.get('job', o),
     list: (history, o) => history.list(o),
     clear: (history, o) => history.clear(o),
+    removeIf: (history, o) => history.removeIf(() => true, o),
   }),
   'new Queue': call((db, o) => new Queue(db, 'q', o).add(5)),
   'new Queue, defaultJobOptions': call((db, o) => new Queue(db, 'q', { defaultJobOptions: o }).add(5)),
