@@ -44,6 +44,11 @@ export function jsonPrinter(output: Output): Printer {
     backupChanges: (changes) => {
       for (const change of changes) plain({ ...change, key: toBytes(change.key).toString('base64') });
     },
+    queueStatus: plain,
+    queueJobs: (jobs) => {
+      for (const job of jobs) plain(job);
+    },
+    queueChange: ({ action, count }) => plain({ [action]: count }),
     standbyStatus: (status) => plain({ ...status, settings: settingsJson(status.settings) }),
     standbyOverview: ({ groups, machines, ...overview }) =>
       plain({ ...overview, groups: groups.map(summaryJson), machines: machines.map(summaryJson) }),

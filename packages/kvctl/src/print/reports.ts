@@ -5,6 +5,7 @@
 import type { BackupPart, LoggedChange } from '@quorate/backup';
 import type { Call, CallResult } from '@quorate/checker';
 import type { HashKVResponse, StatusResponse } from '@quorate/proto';
+import type { JobError, JobState } from '@quorate/recipes/queue';
 import type { StandbyMove, StandbyOverview, StandbySettings, StandbySlot, StandbyStatus } from '@quorate/standby';
 import type { ByteString } from '../text/bytes.ts';
 
@@ -97,6 +98,31 @@ interface StandbyOrder {
   readonly became: 'active' | 'drained' | 'resumed' | 'forgotten';
 }
 
+/** The state of a job, or `completed` for one in the history. */
+export type ListedState = JobState | 'completed';
+
+/** The number of jobs in each state. */
+export interface QueueStatus extends Readonly<Record<ListedState, number>> {
+  readonly queue: string;
+  readonly isPaused: boolean;
+}
+
+/** What all listed jobs have. The `json` format also prints their other fields. */
+export interface ListedJob {
+  readonly id: string;
+  readonly state: ListedState;
+  readonly data: unknown;
+  readonly attempts: number;
+  readonly error: JobError | undefined;
+  readonly readyAtMs?: number | undefined;
+}
+
+/** The outcome of `queue retry` or `queue remove`. */
+interface QueueChange {
+  readonly action: 'retried' | 'removed';
+  readonly count: number;
+}
+
 /** One print function per kind of report. */
 export interface Reports {
   readonly endpointHealth: (list: readonly EndpointHealth[]) => void;
@@ -108,6 +134,10 @@ export interface Reports {
   readonly consistency: (report: ConsistencyReport) => void;
   readonly backupParts: (parts: readonly BackupPart[]) => void;
   readonly backupChanges: (changes: readonly LoggedChange[], options: { readonly showsSeries: boolean }) => void;
+  readonly queueStatus: (queues: readonly QueueStatus[]) => void;
+  /** Prints one page of a list. */
+  readonly queueJobs: (jobs: readonly ListedJob[]) => void;
+  readonly queueChange: (change: QueueChange) => void;
   readonly standbyStatus: (status: StandbyStatus, options: { readonly nowMs: number }) => void;
   readonly standbyOverview: (overview: StandbyOverview, options: { readonly nowMs: number }) => void;
   readonly standbyMove: (move: StandbyMove) => void;
