@@ -19,6 +19,11 @@ import {
 } from '@quorate/proto';
 import { keyOf, rangeEndOf } from './keys.ts';
 
+/** The work of the current step, which the comparisons of a list share. */
+interface StepSize {
+  rowCount: number;
+}
+
 /** Limits of one step, which also keep a comparison that fails early from reading a whole range. */
 const indexChunk = { keysMax: 256, skipCount: true } as const;
 const recordChunk = { ...indexChunk, sizeBytesMax: 256 * 1024 } as const;
@@ -32,11 +37,12 @@ const versionFields: Readonly<Partial<Record<number, keyof KeyVersion>>> = {
 
 /**
  * Returns whether all comparisons hold, which is true for an empty list. Large ranges take several
- * steps.
+ * steps, and so do many small ones.
  */
 export function* compareAll(view: ReadTxn, compares: readonly Compare[]): Steps<boolean> {
+  const step: StepSize = { rowCount: 0 };
   for (const compare of compares) {
-    const isTrue = isOnRange(compare) ? yield* holdsForAll(view, compare) : holdsForKey(view, compare);
+    const isTrue = isOnRange(compare) ? yield* holdsForAll(view, compare, step) : holdsForKey(view, compare);
     if (!isTrue) return false;
   }
   return true;
@@ -70,7 +76,7 @@ function holdsForNone(compare: Compare): boolean {
   return compare.target !== CompareCompareTarget.VALUE && holdsFor(emptyBytes, compare);
 }
 
-function* holdsForAll(view: ReadTxn, compare: Compare): Steps<boolean> {
+function* holdsForAll(view: ReadTxn, compare: Compare, step: StepSize): Steps<boolean> {
   const end = rangeEndOf(compare.rangeEnd);
   const field = versionFields[compare.target];
   let from: Key | undefined = keyOf(compare.key);
@@ -83,7 +89,11 @@ function* holdsForAll(view: ReadTxn, compare: Compare): Steps<boolean> {
     if (!rows.every(holds)) return false;
     exists ||= rows.length > 0;
     from = next;
-    if (from !== undefined) yield;
+    // An empty range costs a lookup too.
+    step.rowCount += Math.max(rows.length, 1);
+    if (from === undefined && step.rowCount <= indexChunk.keysMax) break;
+    step.rowCount = 0;
+    yield;
   }
   return exists || holdsForNone(compare);
 }

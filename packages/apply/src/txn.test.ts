@@ -218,6 +218,18 @@ test('a read-only transaction gives the same response from a view as through the
   );
 });
 
+test('comparisons on many small ranges take several steps, and all of them count', () => {
+  const exists = Compare.create({ key: bytes('a'), rangeEnd: bytes('c'), target: 0, result: 1, version: 0 });
+  const respond = (last: Compare) => {
+    const request = TxnRequest.create({ compare: [...Array(9_999).fill(exists), last] });
+    return readonlyTxnResponse(machine.store.read(), request, testPrefix, 500);
+  };
+  const succeeds = (last: Compare): boolean => TxnResponse.decode(finishSteps(respond(last))!).succeeded;
+  // Each comparison reads two rows, and a step ends after 256.
+  expect([...respond(exists)]).toHaveLength(Math.floor(10_000 / 129));
+  expect([succeeds(exists), succeeds({ ...exists, version: 1 })]).toEqual([true, false]);
+});
+
 test('a transaction has the same effect whether or not a caller is waiting', async () => {
   const requests = fc.array(txnRequests, { minLength: 1, maxLength: 6 });
   await fc.assert(

@@ -4,7 +4,7 @@
  * see the initial state, while each operation sees the earlier ones. Any error after the first
  * write is fatal.
  *
- * Range operations run in steps of about `keysMax` keys, because 128 operations on large ranges
+ * Range operations run in steps of about `keysMax` keys, because many operations on large ranges
  * could block the event loop for minutes.
  */
 import type { Key, Steps } from '@quorate/base';

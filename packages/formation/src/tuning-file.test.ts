@@ -89,7 +89,7 @@ test.each([true, false, { mode: 'revision', revisions: 5 }])(
 
 test("does not record kvd's defaults in a directory of the library", async () => {
   const disk = await diskWith({ program: 'library', tuning: { quotaBackendBytes: 8e9 } });
-  await recordKvdTuning(disk, kvd({ maxTxnOps: 500 }));
-  const tuning = { quotaBackendBytes: 8e9, maxTxnOps: 500 };
+  await recordKvdTuning(disk, kvd({ maxTxnOps: 128 }));
+  const tuning = { quotaBackendBytes: 8e9, maxTxnOps: 128 };
   expect(await readTuningFile(disk)).toEqual({ program: 'library', tuning });
 });

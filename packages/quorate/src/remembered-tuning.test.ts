@@ -42,8 +42,14 @@ test('keeps the settings that are omitted, replaces those that are given, and re
   expect(await configOf(dataDir)).toMatchObject({ ...serviceConfig, snapshotCount: 10_000 });
   await configOf(dataDir, { maxTxnOps: 9, autoCompaction: undefined });
   expect(await configOf(dataDir)).toMatchObject({ ...serviceConfig, maxTxnOps: 9 });
-  await configOf(dataDir, { autoCompaction: true, quotaBackendBytes: 0, maxTxnOps: 128, maxRequestBytes: 0 });
+  await configOf(dataDir, { autoCompaction: true, quotaBackendBytes: 0, maxTxnOps: 10_000, maxRequestBytes: 0 });
   expect(await configOf(dataDir)).toEqual(defaults);
+});
+
+test('does not remember the default limit of operations', async () => {
+  const dataDir = newDirectory();
+  expect(await configOf(dataDir, { quotaBackendBytes: 8e9 })).toMatchObject({ maxTxnOps: 10_000 });
+  expect(JSON.parse(readFileSync(join(dataDir, 'tuning'), 'utf8')).tuning).not.toHaveProperty('maxTxnOps');
 });
 
 test('a failed open changes no setting', async () => {

@@ -303,7 +303,13 @@ const txnCases: readonly CtlCase[] = [
   txn(`\nput ${utf8('t/ключ')} ${utf8('значение-à')}\n\n\n`),
   txn(`\nget ${utf8('t/к')} --prefix\n\n\n`),
   txn('\nput k v1\nput k v2\n\n\n'),
-  txn(`\n${Array.from({ length: 129 }, (_, i) => `put many/${i} v\n`).join('')}\n\n`),
+  txn(`\n${Array.from({ length: 129 }, (_, i) => `put many/${i} v\n`).join('')}\n\n`, {
+    kvctlDiffers: {
+      from: always,
+      because: 'etcdctl gives neither the size nor the flag',
+      kvctl: { code: 1, stderr: /^Error: etcdserver: too many operations in txn request \(.*: 129\); .*--max-txn-ops/ },
+    },
+  }),
   txn('\npu t/short v\nge a\n\n\n'),
   ...['', '\n', '\n\n', 'mod("a") > "0"'].map((stdin) =>
     txn(stdin, {

@@ -77,7 +77,7 @@ function compare(
 ): void {
   const twins: Twin[] = [];
   beforeAll(async () => {
-    twins.push(await kvdTwin(client.etcdctl, [...flags, ...kvdFlags]));
+    twins.push(await kvdTwin(client.etcdctl, ['--max-txn-ops', '128', ...flags, ...kvdFlags]));
     twins.push(await etcdTwin(client.etcdctl, server, flags));
   });
   afterAll(async () => {

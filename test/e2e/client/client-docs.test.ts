@@ -186,7 +186,7 @@ test('the table of common errors has the text of each mistake', async () => {
   const db = await open({ inMemory: true });
   const client = new Client({ endpoints: [`127.0.0.1:${(await freePorts(1))[0]}`] });
   onTestFinished(() => client.close());
-  const keys = Array.from({ length: 200 }, (_, i) => `key/${i}`);
+  const keys = Array.from({ length: 10_001 }, (_, i) => `key/${i}`);
   await db.text.putAll(keys.map((key) => [key, 'value']));
   await db.compact();
   const mistakes = [

@@ -168,7 +168,8 @@ describe('compared with etcd', needsEtcd, () => {
   let cluster: KvdCluster;
   let etcd: EtcdProcess;
   beforeAll(async () => {
-    [cluster, etcd] = await Promise.all([KvdCluster.start(1), EtcdProcess.start({ installation: oracle! })]);
+    const etcdLimit = ['--max-txn-ops', '128'];
+    [cluster, etcd] = await Promise.all([KvdCluster.start(1, etcdLimit), EtcdProcess.start({ installation: oracle! })]);
   });
   afterAll(async () => {
     await cluster?.close();

@@ -17,13 +17,16 @@ function directory(defer: Defer): string {
   return path;
 }
 
-describe('in memory', () => testHandle(() => open({ inMemory: true })));
+/** The default limit of etcd, so that one transaction is too large everywhere. */
+const tuning = { maxTxnOps: 128 };
 
-describe('with thread', () => testHandle((defer) => open({ dataDir: directory(defer), thread: true })));
+describe('in memory', () => testHandle(() => open({ inMemory: true, tuning })));
+
+describe('with thread', () => testHandle((defer) => open({ dataDir: directory(defer), thread: true, tuning })));
 
 describe("on another handle's shared directory", () =>
   testHandle(async (defer) => {
-    const options = { dataDir: directory(defer), shared: true };
+    const options = { dataDir: directory(defer), shared: true, tuning };
     const owner = await open(options);
     defer(() => owner.close());
     return open(options);
@@ -31,7 +34,7 @@ describe("on another handle's shared directory", () =>
 
 describe('on kvd', () =>
   testHandle(async (defer) => {
-    const cluster = await KvdCluster.start(1);
+    const cluster = await KvdCluster.start(1, ['--max-txn-ops', String(tuning.maxTxnOps)]);
     defer(() => cluster.close());
     return new Client({ endpoints: cluster.endpoints });
   }));

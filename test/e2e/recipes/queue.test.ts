@@ -86,7 +86,7 @@ async function administration(db: ValueSpace): Promise<void> {
   };
   await queue.add({ n: 1 }, { id: 'lost', ifExists: 'reject', timeoutMs: 60_000 });
   const { ops } = queue.prepare({ n: 2 });
-  // The second commit fills the transaction to the server's limit.
+  // The second commit fills the transaction to etcd's default limit.
   for (const count of [1, 128 - ops.length]) {
     const puts = Array.from({ length: count - 1 }, (_, i) => op.put(`order/${i}`, 'paid'));
     const { responses } = await db.kv.txn({ success: [...puts, ...ops, op.get('order/', { prefix: true })] });
@@ -130,7 +130,7 @@ async function expectDrained(queue: Queue<Task>): Promise<void> {
 
 describe('a queue processes every job', () => {
   test('on an embedded member', async () => {
-    const db = await open({ inMemory: true });
+    const db = await open({ inMemory: true, tuning: { maxTxnOps: 128 } });
     await scenario(db);
     await administration(db);
     await db.close();

@@ -30,7 +30,7 @@ describe('the command line', () => {
       snapshotCount: 10_000,
       heartbeatInterval: 100,
       electionTimeout: 1_000,
-      maxTxnOps: 128,
+      maxTxnOps: 10_000,
       maxRequestBytes: 1_572_864,
       maxConcurrentStreams: 4_294_967_295,
       grpcKeepaliveMinTime: 5_000,

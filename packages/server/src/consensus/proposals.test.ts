@@ -272,3 +272,9 @@ test('a membership change carries its proposer and completes under its own ID', 
   proposals.stop(new KvError('stopped'));
   expect(() => proposals.proposeChange(type, record, () => {})).toThrow(new KvError('stopped'));
 });
+
+test('limits a response to 2 GiB without a memory limit', () => {
+  const { queued, proposals } = setUp();
+  proposals.propose(put(), () => {});
+  expect(proposals.responseBytesMax(idOf(queued[0]!), undefined)).toBe(2 ** 31 - 1);
+});

@@ -149,6 +149,12 @@ const ownRequests: readonly (keyof InternalRaftRequest)[] = [
   'sessionOpen',
 ];
 
+/**
+ * The largest response to a write or a transaction in a member without a memory limit, which is the most
+ * that gRPC clients accept. Thousands of overlapping ranges could otherwise exhaust the host's memory.
+ */
+export const responseBytesCeiling: number = 2 ** 31 - 1;
+
 export class Proposals {
   readonly #options: ProposalsOptions;
   readonly #pending = new IdTable<Proposal>();
@@ -209,7 +215,7 @@ export class Proposals {
   responseBytesMax(id: number, budget: ByteBudget | undefined): number {
     const proposal = this.#pending.get(id - this.#idsBefore);
     if (proposal === undefined) return 0;
-    if (budget === undefined) return Number.POSITIVE_INFINITY;
+    if (budget === undefined) return responseBytesCeiling;
     const reservedBytes = proposal.memory?.reservedBytes ?? 0;
     const grownBytes = Math.min(reservedBytes + budget.immediateResponseBytes, budget.sizes.responseBytesMax);
     return Math.max(reservedBytes, grownBytes);
