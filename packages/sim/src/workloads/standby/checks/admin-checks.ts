@@ -43,7 +43,8 @@ export function checkSummary(group: StoredGroup, { level }: Pick<StandbyGroupSum
   const hasProblem =
     !conditions.includes('standby') ||
     conditions.some((condition) => ['failing', 'cannot write', 'unavailable'].includes(condition)) ||
-    names.some((name) => group.lastBlocked.has(name)) ||
+    // While a member is present, a late heartbeat can leave its last record out of date.
+    names.some((name, i) => conditions[i] === 'stopped' && group.lastBlocked.has(name)) ||
     group.holders.some(({ name }) => !group.writers.has(name));
   const hasVacancy = slotsOf(group).some(({ holder }) => holder === undefined);
   const expected = hasVacancy || conditions.includes('blocked') ? 'critical' : hasProblem ? 'warning' : 'ok';
