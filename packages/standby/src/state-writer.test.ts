@@ -26,7 +26,13 @@ async function setUp() {
       return cluster.network.serveUnary(endpoint, path, request);
     };
   };
-  return { cluster, clock: cluster.clock, client, writer, txns, delayNext };
+  /** Returns the contents that a successor finds, whether there is a version, and its modification time. */
+  const read = async () => {
+    const [state, own] = await Promise.all([keys.state(0), keys.writer(0)].map((key) => client.kv.get(key)));
+    const saved = savedStateOf(state!.kvs[0], own!.kvs[0]);
+    return [saved.bytes?.toString(), saved.revision > 0, saved.writer?.modifiedMs];
+  };
+  return { cluster, clock: cluster.clock, client, writer, txns, delayNext, read };
 }
 
 test('ignores an attempt that arrives after its retry and a later save', async () => {
@@ -61,21 +67,25 @@ test('saves nothing once the role has a new holder', async () => {
 });
 
 test('ignores an attempt that arrives after its retry and a deletion', async () => {
-  const { cluster, clock, writer, delayNext } = await setUp();
+  const { clock, writer, delayNext, read } = await setUp();
   const deliver = delayNext();
   await clock.settle(writer.saveFile({ bytes: Buffer.from('1'), modifiedMs: 1 }, {}));
   await clock.settle(writer.saveFile({ bytes: undefined, modifiedMs: 1 }, {}));
   await deliver();
-  expect(cluster.state[keys.state(0)]).toBeUndefined();
+  expect(await read()).toEqual([undefined, true, 1]);
+});
+
+test('leaves the last contents of a deleted file to members of 0.17.0, whose next save counts', async () => {
+  const { cluster, clock, client, writer, read } = await setUp();
+  await clock.settle(writer.saveFile({ bytes: Buffer.from('1'), modifiedMs: 5 }, {}));
+  await clock.settle(writer.saveFile({ bytes: undefined, modifiedMs: 5 }, {}));
+  expect([cluster.state[keys.state(0)], await read()]).toEqual(['1', [undefined, true, 5]]);
+  await client.kv.put(keys.state(0), '2');
+  expect(await read()).toEqual(['2', true, undefined]);
 });
 
 test("reports a file's writer until another client changes the state", async () => {
-  const { clock, client, writer } = await setUp();
-  const read = async () => {
-    const [state, own] = await Promise.all([keys.state(0), keys.writer(0)].map((key) => client.kv.get(key)));
-    const { bytes, revision, writer } = savedStateOf(state!.kvs[0], own!.kvs[0]);
-    return [bytes?.toString(), revision > 0, writer?.modifiedMs];
-  };
+  const { clock, client, writer, read } = await setUp();
   await clock.settle(writer.saveFile({ bytes: undefined, modifiedMs: 5 }, {}));
   expect(await read()).toEqual([undefined, true, 5]);
   await clock.settle(writer.saveFile({ bytes: Buffer.from('1'), modifiedMs: 6 }, {}));

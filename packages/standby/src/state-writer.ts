@@ -46,10 +46,11 @@ const stateBytesMax = 1024 * 1024;
 
 /** Combines a slot's keys. The writer's record counts only if nothing has changed the state since. */
 export function savedStateOf(state: KeyValue | undefined, writer: KeyValue | undefined): SavedState {
-  const isDeleted = writer !== undefined && fieldsOf(writer.value)['isDeleted'] === true;
-  if (writer === undefined || (state === undefined ? !isDeleted : state.modRevision !== writer.modRevision))
-    return { bytes: state?.value, revision: state?.modRevision ?? 0, writer: undefined };
-  return { bytes: state?.value, revision: writer.modRevision, writer: readWriter(writer.value) };
+  const revision = state?.modRevision ?? 0;
+  if (writer !== undefined && writer.modRevision > revision && fieldsOf(writer.value)['isDeleted'] === true)
+    return { bytes: undefined, revision: writer.modRevision, writer: readWriter(writer.value) };
+  const isOwn = writer?.modRevision === revision;
+  return { bytes: state?.value, revision, writer: isOwn ? readWriter(writer.value) : undefined };
 }
 
 export class StateWriter {
@@ -80,11 +81,14 @@ export class StateWriter {
     await this.#write([op.put(this.#key, bytes)], limits);
   }
 
-  /** Saves or deletes the state like {@link save}, and records this role as its writer. */
+  /**
+   * Saves a file like {@link save}, and records this role as its writer. A deletion changes only
+   * that record: without a state, a member of 0.17.0 would start from its own file, however old.
+   */
   saveFile({ bytes, modifiedMs }: FileVersion, limits: Limits): Promise<void> {
     const writer = JSON.stringify({ token: this.#fence.token, modifiedMs, isDeleted: bytes === undefined });
-    const write = bytes === undefined ? op.delete(this.#key) : op.put(this.#key, bytes);
-    return this.#write([write, op.put(this.#writerKey, writer)], limits);
+    const contents = bytes === undefined ? [] : [op.put(this.#key, bytes)];
+    return this.#write([...contents, op.put(this.#writerKey, writer)], limits);
   }
 
   async #write(writes: RequestOp[], limits: Limits): Promise<void> {
@@ -108,7 +112,7 @@ export class StateWriter {
         compare: [
           this.#fence.isActive(),
           compare.modRevision(this.#key, '<', this.#seenRevision + 1),
-          // A deleted state has no revision.
+          // A deletion changes only the writer's record.
           compare.modRevision(this.#writerKey, '<', this.#seenRevision + 1),
         ],
         success: writes,
