@@ -149,6 +149,19 @@ describe('a deleted file', () => {
     expect([contents(), saved]).toEqual([undefined, [undefined]]);
   });
 
+  test.each(['volume/state', 'link'])('is not saved if the volume of %s was unmounted', async (name) => {
+    const volume = join(directory, 'volume');
+    fs.mkdirSync(volume);
+    fs.symlinkSync('volume/state', join(directory, 'link'));
+    const { clock, saved, file } = open('1', undefined, { file: join(directory, name) });
+    // As after an unmount, an empty directory takes its place.
+    fs.renameSync(volume, join(directory, 'detached'));
+    fs.mkdirSync(volume);
+    await clock.run(5_000);
+    await file.finish();
+    expect(saved).toEqual([]);
+  });
+
   test('is not saved if the program replaces it before the next check', async () => {
     const { clock, saved } = open('1');
     rmSync(path);

@@ -17,7 +17,7 @@ export function fileSystemOf(self: OsProcess): OperatingSystem['fs'] {
   };
   self.onExit(() => watchdog.close(pid));
   const calls: Record<keyof OperatingSystem['fs'], unknown> = {
-    existsSync: (path: string) => path === watchdogState || path === '/var/lib' || files.has(path),
+    existsSync: (path: string) => path === watchdogState || files.has(path),
     realpathSync: (path: string) => path,
     readdirSync: () => [...host.processes.keys()].map(String),
     readFileSync: (path: string) => kernelFile(host, path) ?? find(path).bytes,
