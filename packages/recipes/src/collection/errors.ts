@@ -1,0 +1,55 @@
+/** The errors of a collection. */
+import { brand } from '@quorate/base';
+
+/** Two records would have, or already have, the same values in a unique index. */
+export class DuplicateError extends Error {
+  static {
+    brand(DuplicateError, 'DuplicateError');
+  }
+
+  readonly code: 'duplicate' = 'duplicate';
+  /** The fields of the unique index. */
+  readonly fields: readonly string[];
+  /** The id of the record that owns the values, and that of the other record. */
+  readonly ids: readonly [owner: string, other: string];
+
+  constructor(collection: string, fields: readonly string[], ids: readonly [owner: string, other: string]) {
+    // The values may be secrets, such as tokens.
+    super(
+      `records ${JSON.stringify(ids[0])} and ${JSON.stringify(ids[1])} of collection ${JSON.stringify(collection)} ` +
+        `cannot have the same ${fields.join(' and ')}; change or delete one of them`,
+    );
+    this.name = 'DuplicateError';
+    this.fields = fields;
+    this.ids = ids;
+  }
+}
+
+/** A query or a build needs an index that was dropped, or that is newer than a `readOnly` transaction. */
+export class IndexUnavailableError extends Error {
+  static {
+    brand(IndexUnavailableError, 'IndexUnavailableError');
+  }
+
+  readonly code: 'indexUnavailable' = 'indexUnavailable';
+  /** The fields of the index. */
+  readonly fields: readonly string[];
+
+  constructor(collection: string, fields: readonly string[], reason: string) {
+    super(`the index on ${fields.join(', ')} of collection ${JSON.stringify(collection)} ${reason}`);
+    this.name = 'IndexUnavailableError';
+    this.fields = fields;
+  }
+}
+
+/** Why a record cannot be in an index. A failed build stores it. */
+export type Problem =
+  | { readonly kind: 'duplicate'; readonly ids: readonly [owner: string, other: string] }
+  | { readonly kind: 'invalid'; readonly id: string; readonly reason: string };
+
+export function errorOf(collection: string, fields: readonly string[], problem: Problem): Error {
+  if (problem.kind === 'duplicate') return new DuplicateError(collection, fields, problem.ids);
+  return new TypeError(
+    `cannot index record ${JSON.stringify(problem.id)} of collection ${JSON.stringify(collection)}, because ${problem.reason}`,
+  );
+}
