@@ -3,7 +3,7 @@ import { silentLogger } from '@quorate/base';
 import { freeUrl } from '@quorate/base/testing';
 import { RequestOp, TxnRequest } from '@quorate/proto';
 import { expect, onTestFinished, test } from 'vitest';
-import { Client, op, open } from '../index.ts';
+import { atomically, Client, compare, op, open } from '../index.ts';
 import { handleKinds, openHandle } from '../testing/handles.ts';
 
 /** Returns nested empty transactions, with `widths` operations at each level. */
@@ -24,6 +24,31 @@ test.for(handleKinds)('%s rejects a transaction of too many messages, but not th
     { status: 'fulfilled' },
   ]);
   expect([...(await db.text.map('')).keys()]).toEqual(['a', 'b']);
+});
+
+test.for(handleKinds)('%s accepts 10,000 operations by default, and explains a rejection', async (kind) => {
+  const { db, dispose } = await openHandle(kind);
+  onTestFinished(dispose);
+  const keys = Array.from({ length: 10_001 }, (_, i) => `key/${i}`);
+  const puts = keys.map((key) => op.put(key, ''));
+  const checks = keys.map((key) => compare.version(key, '=', 0));
+  const rejection = (size: string) => ({
+    code: 'tooManyOps',
+    message:
+      `etcdserver: too many operations in txn request (operations or comparisons: ${size}); ` +
+      'split the transaction, or raise maxTxnOps (--max-txn-ops)',
+  });
+  await expect(db.kv.txn({ success: puts })).rejects.toMatchObject(rejection('10001'));
+  await expect(db.kv.txn({ compare: checks })).rejects.toMatchObject(rejection('10001'));
+  await expect(db.kv.txn({ success: [op.txn({ failure: puts.slice(1) })], failure: [puts[0]!] })).rejects.toMatchObject(
+    rejection('10001, in all branches: 10002, nesting levels: 2'),
+  );
+  const writing = atomically(db, ({ text }) => {
+    for (const key of keys) text.put(key, '');
+  });
+  await expect(writing).rejects.toThrow('writes: 10001); read less, write less, or raise maxTxnOps (--max-txn-ops)');
+  await db.kv.txn({ compare: checks.slice(1), success: puts.slice(1), failure: puts.slice(1) });
+  expect(await db.text.count('key/')).toBe(10_000);
 });
 
 test('a member applies a transaction that only another member would accept', async () => {
