@@ -91,6 +91,23 @@ describe.each(servers)('on $name', ({ start }) => {
     await expectRoundTrip('many/');
   });
 
+  test.each([0, 600])('loads the largest value that a put stores, with a TTL of %d', async (ttl) => {
+    const lease = ttl === 0 ? 0n : (await client.lease.grant(ttl, { id: 2n ** 62n })).id;
+    let [fits, tooLarge] = [1_572_864 - 128, 1_572_864];
+    while (tooLarge - fits > 1) {
+      const size = (fits + tooLarge) >> 1;
+      await client.kv.put('max/a', Buffer.alloc(size, 'v'), { lease }).then(
+        () => (fits = size),
+        () => (tooLarge = size),
+      );
+    }
+    const { stdout } = await dump('max/');
+    expect(await load(stdout.replace('vv', 'vvv'), '--overwrite')).toMatchObject({ code: 3 });
+    expect(await load(stdout, '--overwrite')).toMatchObject({ code: 0 });
+    expect(await read('max/')).toMatchObject([{ lease, value: { length: fits } }]);
+    await expectRoundTrip('max/');
+  });
+
   test('gives each key its TTL', async () => {
     await load(
       '{"key":"t/a","json":1,"ttl":600}\n{"key":"t/b","json":1,"ttl":6000,"lease":"x"}\n{"key":"t/c","json":1}',
@@ -140,7 +157,7 @@ describe.each(servers)('on $name', ({ start }) => {
 test('loads the example of the manual from a file into a shared directory, and dumps it again', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'kvctl-'));
   const [dataDir, file] = [join(directory, 'data'), join(directory, 'carts.jsonl')];
-  const db = await open({ dataDir, shared: true });
+  const db = await open({ dataDir, shared: true, tuning: { maxRequestBytes: 4_000_000 } });
   onTestFinished(async () => {
     await db.close();
     rmSync(directory, { recursive: true });
@@ -151,4 +168,8 @@ test('loads the example of the manual from a file into a shared directory, and d
   expect(await db.json.get('cart/ada')).toEqual({ items: 2 });
   const stable = (dump: string): string => dump.replaceAll(/"(revision|ttl|lease)":[^,}]+/g, '$1');
   expect(stable((await runKvctl(['dump', 'cart/', '--data-dir', dataDir])).stdout)).toBe(stable(example));
+  // The member's request limit applies, although it is above kvctl's usual one.
+  writeFileSync(file, JSON.stringify({ key: 'large', value: 'v'.repeat(3_000_000) }));
+  expect(await runKvctl(['load', file, '--data-dir', dataDir])).toMatchObject({ code: 0, stderr: '' });
+  expect(await db.text.get('large')).toHaveLength(3_000_000);
 });

@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { PutRequest } from '@quorate/proto';
 import { fromBytes } from '../text/bytes.ts';
 import { type Entry, endLine, type Line, LineError, parseLine } from './format.ts';
 import { type TextLine, textLines } from './text-lines.ts';
@@ -35,6 +36,8 @@ export interface CheckOptions {
 }
 
 const chunkBytes = 64 * 1024;
+/** No lease ID that a member chooses has a longer encoding. */
+const longestLeaseId = 2n ** 63n - 1n;
 
 /** Checks `source`, which it starts to read only when it is ready, and then runs `body`. Throws LineError. */
 export async function withCheckedInput<T>(
@@ -53,6 +56,11 @@ export async function withCheckedInput<T>(
   } finally {
     await copy.close();
   }
+}
+
+/** Returns the size of a put that writes the entry. */
+export function requestBytesOf({ key, value, ttl }: Entry): number {
+  return PutRequest.size(PutRequest.create({ key, value, lease: ttl === undefined ? 0n : longestLeaseId }));
 }
 
 function failCopy(cause: Error): never {
@@ -139,9 +147,4 @@ async function check(
     if (lastNumber !== lineNumber) throw new LineError(lastNumber, `the key is also on line ${lineNumber}; remove one`);
   }
   return summary;
-}
-
-/** A conditional write has the key twice. */
-function requestBytesOf({ key, value }: Entry): number {
-  return 2 * key.length + value.length;
 }

@@ -50,6 +50,18 @@ test('omits the keys of a lease that has expired, and keeps those in their last 
   expect(dumper.counts).toEqual({ dumped: 1, locks: 0, expired: 1 });
 });
 
+test('does not take a key for a lock because it ends with a short lease ID', async () => {
+  const cluster = new MiniCluster();
+  const long = 0x694d7a1c2b3e4f05n;
+  cluster.leases.set(7n, 5).set(long, 5);
+  cluster.apply([op.put('users/7', 'ada', { lease: 7n }), op.put('lock/694d7a1c2b3e4f05', '', { lease: long })]);
+  const dumper = new Dumper(cluster.client(), {});
+  let dump = '';
+  for await (const piece of dumper.pieces(Buffer.alloc(0))) dump += piece;
+  expect(dump).toContain('{"key":"users/7","value":"ada"');
+  expect(dumper.counts).toEqual({ dumped: 1, locks: 1, expired: 0 });
+});
+
 test('keeps the password prompt out of the dump', async () => {
   const cluster = new FakeCluster().respond(kvService.methods.range, RangeResponse.create({}));
   const { stdout, stderr } = await cluster.run('dump k --user ann', { stdin: '\n' });

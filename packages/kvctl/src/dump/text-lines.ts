@@ -24,7 +24,8 @@ const encodings = {
 /** Yields the lines that each chunk completes. Accepts what `decodeText` does. Throws LineError. */
 export async function* textLines(chunks: AsyncIterable<Uint8Array>, lineBytesMax: number): AsyncGenerator<TextLine[]> {
   let encoding: Encoding | undefined;
-  let rest = Buffer.alloc(0);
+  let pending: Uint8Array[] = [];
+  let pendingBytes = 0;
   let nextNumber = 1;
   const decode = (block: Buffer): TextLine[] => {
     const texts = decodeBlock(block, encoding ?? encodings['utf-8'], nextNumber).split('\n');
@@ -33,17 +34,22 @@ export async function* textLines(chunks: AsyncIterable<Uint8Array>, lineBytesMax
     return lines.filter(({ text }) => text !== '');
   };
   for await (const chunk of chunks) {
-    rest = Buffer.concat([rest, chunk]);
-    if (encoding === undefined && rest.length < 2) continue;
+    pending.push(chunk);
+    pendingBytes += chunk.length;
+    // Joining the chunks of a long line each time would take quadratic time.
+    if (pendingBytes < 2 || (encoding && !chunk.includes(0x0a) && pendingBytes <= lineBytesMax * encoding.unitBytes))
+      continue;
+    const rest = Buffer.concat(pending);
     encoding ??= encodings[markedEncoding(rest) ?? 'utf-8'];
     const end = lineEnds(rest, encoding).at(-1) ?? 0;
     if (end > 0) yield decode(rest.subarray(0, end));
-    rest = rest.subarray(end);
-    if (rest.length > lineBytesMax * encoding.unitBytes) {
+    pending = [rest.subarray(end)];
+    pendingBytes = rest.length - end;
+    if (pendingBytes > lineBytesMax * encoding.unitBytes) {
       throw new LineError(nextNumber, `the line is longer than ${lineBytesMax} bytes; raise --max-request-bytes`);
     }
   }
-  yield decode(rest);
+  yield decode(Buffer.concat(pending));
 }
 
 /** Returns the offset after each newline. */
