@@ -46,9 +46,9 @@ export interface SqliteModule {
     exec(sql: string): void;
     close(): void;
     prepare(sql: string): {
-      get(...values: string[]): { readonly value: string } | undefined;
+      get(...values: string[]): { readonly key: string; readonly value: string } | undefined;
       all(...values: string[]): { readonly key: string; readonly value: string }[];
-      run(...values: string[]): unknown;
+      run(...values: (string | number)[]): unknown;
     };
   };
 }
