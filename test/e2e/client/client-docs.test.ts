@@ -36,6 +36,7 @@ const [embeddedSetup, ...keyValue] = examplesOf('key-value-api.md', 'js|ts');
 const connecting = keyValue.find(({ name }) => name === 'Connecting')!;
 const others = keyValue.filter((example) => example !== connecting);
 const recipes = [
+  'collections.md',
   'job-queue.md',
   'scheduler.md',
   'locks.md',

@@ -1,65 +1,12 @@
 /** Commits data, jobs and locks together with `include`, on every kind of handle and on etcd. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { atomically, Client, ConditionFailedError, compare, type HeldLock, op, open, type Quorate } from 'quorate';
+import { atomically, ConditionFailedError, compare, type HeldLock, op } from 'quorate';
 import { Queue } from 'quorate/queue';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { EtcdProcess, etcdsToCompare, needsEtcd } from '../../support/servers/etcd-process.ts';
-import { KvdCluster } from '../../support/servers/kvd-process.ts';
+import { expect, test } from 'vitest';
+import { describeHandles } from '../../support/embedded/every-handle.ts';
 
-type Handle = Client | Quorate;
-type Defer = (cleanup: () => unknown) => void;
-
-function directory(defer: Defer): string {
-  const path = mkdtempSync(join(tmpdir(), 'quorate-include-'));
-  defer(() => rmSync(path, { recursive: true }));
-  return path;
-}
-
-/** The default limit of etcd, so that one transaction is too large everywhere. */
-const tuning = { maxTxnOps: 128 };
-
-describe('in memory', () => testHandle(() => open({ inMemory: true, tuning })));
-
-describe('with thread', () => testHandle((defer) => open({ dataDir: directory(defer), thread: true, tuning })));
-
-describe("on another handle's shared directory", () =>
-  testHandle(async (defer) => {
-    const options = { dataDir: directory(defer), shared: true, tuning };
-    const owner = await open(options);
-    defer(() => owner.close());
-    return open(options);
-  }));
-
-describe('on kvd', () =>
-  testHandle(async (defer) => {
-    const cluster = await KvdCluster.start(1, ['--max-txn-ops', String(tuning.maxTxnOps)]);
-    defer(() => cluster.close());
-    return new Client({ endpoints: cluster.endpoints });
-  }));
-
-describe.each(etcdsToCompare())('on etcd $version', needsEtcd, (installation) =>
-  testHandle(async (defer) => {
-    const etcd = await EtcdProcess.start({ installation });
-    defer(() => etcd.stop());
-    return new Client({ endpoints: [etcd.endpoint] });
-  }),
-);
-
-function testHandle(connect: (defer: Defer) => Promise<Handle>): void {
-  const cleanups: (() => unknown)[] = [];
-  let handle: Handle;
-  beforeAll(async () => {
-    handle = await connect((cleanup) => cleanups.unshift(cleanup));
-  });
-  afterAll(async () => {
-    await handle?.close();
-    for (const cleanup of cleanups) await cleanup();
-  });
-
+describeHandles((handle) => {
   test('twenty buyers of ten items add ten jobs, and each job ships once', async () => {
-    const db = handle.namespace('shop/');
+    const db = handle().namespace('shop/');
     const shipments = new Queue<number>(db, 'shipments');
     await db.json.put('stock', 10);
     const buy = (order: number): Promise<boolean> =>
@@ -90,7 +37,7 @@ function testHandle(connect: (defer: Defer) => Promise<Handle>): void {
   });
 
   test('neither data nor a job commits under a lock that was released', async () => {
-    const db = handle.namespace('fenced/');
+    const db = handle().namespace('fenced/');
     const queue = new Queue<number>(db, 'jobs');
     const write = (lock: HeldLock, value: number): Promise<void> =>
       atomically(db, async ({ json, include }) => {
@@ -104,7 +51,7 @@ function testHandle(connect: (defer: Defer) => Promise<Handle>): void {
   });
 
   test('one job included twice is rejected without a write', async () => {
-    const db = handle.namespace('twice/');
+    const db = handle().namespace('twice/');
     const prepared = new Queue<number>(db, 'jobs').prepare(1);
     const adding = atomically(db, ({ include }) => [prepared, prepared].forEach((part) => void include(part)));
     const message = expect.stringContaining('include each operation, and each job id, only once');
@@ -113,7 +60,7 @@ function testHandle(connect: (defer: Defer) => Promise<Handle>): void {
   });
 
   test('120 checks and 120 writes fit along with jobs and conditions, and 129 do not', async () => {
-    const db = handle.namespace('large/');
+    const db = handle().namespace('large/');
     const queue = new Queue<number>(db, 'jobs');
     const commit = (count: number, guardVersion: number): Promise<void> =>
       atomically(db, async ({ json, include }) => {
@@ -129,4 +76,4 @@ function testHandle(connect: (defer: Defer) => Promise<Handle>): void {
     await expect(commit(129, 0)).rejects.toMatchObject({ code: 'tooManyOps', message });
     expect([await db.text.get('raw'), (await queue.counts()).ready]).toEqual(['120', 1]);
   });
-}
+});

@@ -16,6 +16,7 @@ import { kvService, watchService } from '@quorate/proto';
 import { type OpenOptions, Quorate } from '@quorate/quorate';
 import { openOn, type Platform } from '@quorate/quorate/internal';
 import { Cache } from '@quorate/recipes/cache';
+import { Collection } from '@quorate/recipes/collection';
 import { SessionStore as ExpressStore } from '@quorate/recipes/express-session';
 import { SessionStore as FastifyStore } from '@quorate/recipes/fastify-session';
 import { exportMetrics } from '@quorate/recipes/metrics';
@@ -277,6 +278,28 @@ const recipes: Functions = {
     consume: (limiter, o) => limiter.consume('k', 1, o),
     peek: (limiter, o) => limiter.peek('k', 1, o),
     reset: (limiter, o) => limiter.reset('k', o),
+  }),
+  'new Collection': call((db, o) => new Collection(db, 'c', o).count()),
+  ...methodsOf('collection', ({ db }) => new Collection(db, 'c'), {
+    get: (records, o) => records.get('k', o),
+    getMany: (records, o) => records.getMany(['k'], o),
+    entry: (records, o) => records.entry('k', o),
+    map: (records, o) => records.map({}, o),
+    scan: (records, o) => records.scan({}, o),
+    count: (records, o) => records.count({}, o),
+    put: (records, o) => records.put('k', {}, o),
+    create: (records, o) => records.create('k', {}, o),
+    putAll: (records, o) => records.putAll([['k', {}]], o),
+    update: (records, o) => records.update('k', () => ({}), o),
+    delete: (records, o) => records.delete('k', o),
+    ready: (records, o) => records.ready(o),
+    dropIndex: (records, o) => records.dropIndex('a', o),
+    reindex: (records, o) => records.reindex(o),
+  }),
+  'collection.find': call((db, o) => new Collection(db, 'c', { unique: ['a'] }).find({ a: 1 }, o)),
+  ...methodsOf('collection.in', ({ db }) => ({ db, records: new Collection(db, 'c') }), {
+    map: ({ db, records }, o) => atomically(db, (tx) => records.in(tx).map({}, o)),
+    put: ({ db, records }, o) => atomically(db, (tx) => records.in(tx).put('k', {}, o)),
   }),
   publish: call((db, o) => publish(db, 'c', 1, o)),
   subscribe: call(async (db, o) => (await subscribe(db, 'c', nothing, o)).close()),

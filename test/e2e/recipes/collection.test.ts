@@ -1,0 +1,173 @@
+/** Compares the queries of a collection with SQLite, and uses one on every kind of handle and on etcd. */
+import { createRequire } from 'node:module';
+import fc from 'fast-check';
+import { atomically, open } from 'quorate';
+import { Collection, DuplicateError } from 'quorate/collection';
+import { expect, onTestFinished, test } from 'vitest';
+import { describeHandles } from '../../support/embedded/every-handle.ts';
+import { freshSeed } from '../../support/fresh-seed.ts';
+
+type Scalar = string | number | boolean | Date | null;
+type Row = { a?: Scalar; b?: Scalar; n?: { u?: Scalar } };
+type SqlValue = string | number | null;
+
+interface Statement {
+  run(...values: SqlValue[]): unknown;
+  all(...values: SqlValue[]): { id: string; json: string }[];
+}
+
+const seed = freshSeed();
+const [major, minor] = process.versions.node.split('.').map(Number);
+const hasSqlite = major! > 22 || (major === 22 && minor! >= 13);
+
+const characters = ['\0', ' ', '!', '"', '/', '2', '0', 'A', 'a', 'É', 'ß', '日', '\uffff', '😀'];
+const text = fc.string({ unit: fc.constantFrom(...characters), maxLength: 3 });
+const scalar: fc.Arbitrary<NonNullable<Scalar>> = fc.oneof(
+  { arbitrary: fc.constantFrom(-2, -1, -0, 0, 2.5, 10, '', 'Ann', 'Ann Lee', 'Émile', true, false), weight: 4 },
+  fc.double({ noNaN: true, noDefaultInfinity: true }),
+  text,
+  fc.date({ min: new Date('0000-01-01Z'), max: new Date('9999-12-31Z'), noInvalidDate: true }),
+);
+const nullable = fc.option(scalar);
+const row: fc.Arbitrary<Row> = fc.record(
+  {
+    a: fc.oneof(fc.constantFrom('Ann', -1), nullable),
+    b: nullable,
+    n: fc.record({ u: nullable }, { requiredKeys: [] }),
+  },
+  { requiredKeys: [] },
+);
+const writes = fc.array(fc.tuple(text.filter(Boolean), fc.option(row, { nil: undefined })), {
+  size: 'medium',
+  maxLength: 60,
+});
+const columns = { a: 'a', b: 'b', 'n.u': 'u' } as const;
+type Field = keyof typeof columns;
+/** The fields that a query selects, and those that then determine its order. */
+const shapes: [where: Field[], order: Field[]][] = [
+  [[], []],
+  [[], ['a', 'b']],
+  [[], ['n.u']],
+  [['a'], ['b']],
+  [['b', 'a'], []],
+  [['n.u'], []],
+  [['b'], ['n.u']],
+];
+const query = fc.record({
+  shape: fc.constantFrom(...shapes),
+  /** Selects the write from which the query takes its values. */
+  like: fc.nat(),
+  start: fc.option(scalar, { nil: undefined, freq: 2 }),
+  end: fc.option(scalar, { nil: undefined, freq: 2 }),
+  reverse: fc.boolean(),
+  limit: fc.integer({ min: 1, max: 5 }),
+});
+
+test.skipIf(!hasSqlite)('every write and query has the result that it has in SQLite', async () => {
+  const { DatabaseSync } = createRequire(import.meta.url)('node:sqlite');
+  const sqlite: { exec(sql: string): void; prepare(sql: string): Statement } = new DatabaseSync(':memory:');
+  // SQLite has no booleans, so it gets the two numbers below all others. Ids are in hex, because of their NULs.
+  sqlite.exec('CREATE TABLE t (id TEXT PRIMARY KEY, a, b, u UNIQUE, json)');
+  const toSql = (value: Scalar | undefined): SqlValue => {
+    if (typeof value === 'boolean') return value ? -Number.MAX_VALUE : Number.NEGATIVE_INFINITY;
+    return value instanceof Date ? value.toISOString() : (value ?? null);
+  };
+  const hex = (id: string): string => Buffer.from(id).toString('hex');
+  const upsert = sqlite.prepare(
+    'INSERT INTO t VALUES (?, ?, ?, ?, ?) ON CONFLICT (id) DO UPDATE SET a = excluded.a, b = excluded.b, u = excluded.u, json = excluded.json',
+  );
+  const db = await open({ inMemory: true });
+  onTestFinished(() => db.close());
+  let runCount = 0;
+
+  const check = async (
+    changes: [string, Row | undefined][],
+    queries: (typeof query extends fc.Arbitrary<infer Q> ? Q : never)[],
+  ) => {
+    fc.pre(!JSON.stringify([changes, queries]).includes(String(-Number.MAX_VALUE)));
+    sqlite.exec('DELETE FROM t');
+    const name = `run${runCount++}`;
+    const early = new Collection<Row>(db, name, { unique: ['n.u'] });
+    // The other indexes are built halfway, and then maintained by a writer that does not declare them.
+    const rows = new Collection<Row>(db, name, { unique: ['n.u', ['b', 'n.u']], indexes: [['a', 'b']] });
+    for (const [i, [id, record]] of changes.entries()) {
+      if (i === changes.length >> 1) await rows.ready();
+      if (record === undefined) {
+        sqlite.prepare('DELETE FROM t WHERE id = ?').run(hex(id));
+        await early.delete(id);
+        continue;
+      }
+      const [expected, actual] = await Promise.allSettled([
+        (async () =>
+          upsert.run(hex(id), toSql(record.a), toSql(record.b), toSql(record.n?.u), JSON.stringify(record)))(),
+        early.put(id, record),
+      ]);
+      const duplicate = { status: 'rejected', reason: expect.any(DuplicateError) };
+      expect(actual).toEqual(expected.status === 'rejected' ? duplicate : { status: 'fulfilled' });
+    }
+    for (const { shape, like, reverse, limit, ...bounds } of queries) {
+      const [fields, order] = shape;
+      const model = changes[like % changes.length]?.[1];
+      const modelValue = (field: Field): Scalar => (field === 'n.u' ? model?.n?.u : model?.[field]) ?? null;
+      const where = Object.fromEntries(fields.map((field) => [field, modelValue(field)]));
+      const [by] = order;
+      const { start, end } = by === undefined ? { start: undefined, end: undefined } : bounds;
+      const conditions = fields.map((field): [string, Scalar] => [`${columns[field]} IS ?`, modelValue(field)]);
+      if (start !== undefined) conditions.push([`${columns[by!]} >= ?`, start]);
+      if (end !== undefined) conditions.push([`${columns[by!]} < ?`, end]);
+      const filter = ['TRUE', ...conditions.map(([condition]) => condition)].join(' AND ');
+      const sorting = [...order.map((field) => columns[field]), 'id'].join(', ');
+      const ascending = sqlite
+        .prepare(`SELECT id, json FROM t WHERE ${filter} ORDER BY ${sorting}`)
+        .all(...conditions.map(([, value]) => toSql(value)))
+        .map(({ id, json }) => [Buffer.from(id, 'hex').toString(), JSON.parse(json)]);
+      const range = { by, start, end };
+      expect([...(await rows.map(where, range))]).toEqual(ascending);
+      expect(await rows.count(where, range)).toBe(ascending.length);
+      if (fields.length > 0 && start === undefined && end === undefined)
+        expect(await rows.find(where)).toEqual(ascending[0]);
+      // Swapped bounds are an error in reverse.
+      const paging = { ...range, limit, reverse: reverse && ascending.length > 0 };
+      const expected = paging.reverse ? ascending.toReversed() : ascending;
+      let after: [string, Row] | undefined;
+      for (let at = 0; at <= expected.length; at += limit) {
+        const options = { ...paging, after };
+        const scanned = [];
+        for await (const entry of rows.scan(where, options)) scanned.push(entry);
+        const maps = [await rows.map(where, options), await atomically(db, (tx) => rows.in(tx).map(where, options))];
+        for (const page of [scanned, ...maps]) expect([...page]).toEqual(expected.slice(at, at + limit));
+        after = scanned.at(-1);
+      }
+    }
+    expect(await rows.reindex()).toEqual({ added: 0, removed: 0 });
+  };
+  await fc.assert(fc.asyncProperty(writes, fc.array(query, { minLength: 10 }), check), { seed, numRuns: 40 });
+});
+
+describeHandles((handle) => {
+  test('builds, queries, expires and drops indexes in a namespace', async () => {
+    type User = { email: string; team: string; score: number };
+    const db = handle().namespace('tenant/');
+    const userOf = (i: number, team = 'red'): User => ({ email: `${i}@example.com`, team, score: i - 150 });
+    const old = new Collection<User>(db, 'users');
+    await old.putAll(Array.from({ length: 300 }, (_, i) => [`u${i}`, userOf(i)]));
+    await old.put('brief', userOf(1_000), { ttl: 600 });
+
+    const users = new Collection<User>(db, 'users', { unique: ['email'], indexes: [['team', 'score']] });
+    const moves = Array.from({ length: 20 }, (_, i) => old.put(`u${i * 15}`, userOf(i * 15, 'blue')));
+    await Promise.all([users.ready(), ...moves]);
+    expect([(await users.map({ team: 'red' })).size, await users.count({ team: 'blue' })]).toEqual([281, 20]);
+    const page = await users.map({ team: 'red' }, { by: 'score', end: 1, reverse: true, limit: 2 });
+    expect([...page.keys()]).toEqual(['u149', 'u148']);
+    await expect(old.create('twin', userOf(7))).rejects.toMatchObject({ code: 'duplicate', ids: ['u7', 'twin'] });
+
+    await atomically(db, (tx) => users.in(tx).update('brief', () => userOf(2_000)));
+    expect(await users.find({ email: '2000@example.com' })).toEqual(['brief', userOf(2_000)]);
+    await db.lease.revoke((await db.kv.get('collection/users/records/brief')).kvs[0]!.lease);
+    expect(await users.find({ email: '2000@example.com' })).toBeUndefined();
+    expect(await users.reindex()).toEqual({ added: 0, removed: 0 });
+
+    await users.dropIndex('email');
+    expect(await handle().text.count('tenant/collection/users/index/')).toBe(300);
+  });
+});

@@ -1,0 +1,406 @@
+/** Collections on an embedded store that has etcd's limit of 128 operations. */
+import { type AtomicTransaction, atomically, type ValueSpace } from '@quorate/client';
+import { warningsOf } from '@quorate/client/testing';
+import { open } from '@quorate/quorate';
+import { type BuildProgress, Collection, DuplicateError } from '@quorate/recipes/collection';
+import { Queue } from '@quorate/recipes/queue';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { z } from 'zod';
+
+interface User {
+  email?: string | null;
+  team?: string;
+  score?: number;
+  address?: { city: string };
+}
+
+const declared = { unique: ['email'], indexes: [['team', 'score']] } as const;
+const clean = { added: 0, removed: 0 };
+
+async function setUp(recordCount = 0) {
+  const db = await open({ inMemory: true, tuning: { maxTxnOps: 128 } });
+  onTestFinished(() => db.close());
+  /** An older process, which declares no index. */
+  const plain = new Collection<User>(db, 'users');
+  await plain.putAll(
+    Array.from({ length: recordCount }, (_, i) => [idOf(i), { email: `${i}@x`, team: 'red', score: i }]),
+  );
+  const declare = () => new Collection<User>(db, 'users', declared);
+  return { db, plain, declare, users: declare() };
+}
+
+const idOf = (i: number): string => String(i).padStart(4, '0');
+const idsOf = async (found: Promise<Map<string, unknown>>): Promise<string[]> => [...(await found).keys()];
+const indexKeyCount = (db: ValueSpace): Promise<number> => db.text.count('collection/users/index/');
+
+/** Runs `interrupt` before the nth batch of a build is sent. */
+function beforeBatch(db: ValueSpace, nth: number, interrupt: () => Promise<unknown>): void {
+  const txn = db.kv.txn.bind(db.kv);
+  let count = 0;
+  vi.spyOn(db.kv, 'txn').mockImplementation(async (request, call) => {
+    const isBatch = String(request.success?.at(-1)?.requestPut?.key).endsWith('/checkpoint');
+    if (isBatch && request.success!.length <= 128 && ++count === nth) await interrupt();
+    return txn(request, call);
+  });
+}
+
+describe('writes', () => {
+  test('follow the conventions of json', async () => {
+    const { users } = await setUp();
+    expect([await users.create('1', { score: 1 }), await users.create('1', { score: 2 })]).toEqual([true, false]);
+    const { revision } = await users.entry('1');
+    expect(await users.put('1', { score: 3 }, { ifRevision: revision })).toBe(true);
+    expect(await users.put('1', { score: 4 }, { ifRevision: revision })).toBe(false);
+    expect(await users.delete('1', { ifRevision: revision })).toBe(false);
+    await Promise.all([1, 2, 3].map(() => users.update('1', (user) => ({ score: user!.score! + 1 }))));
+    expect(await users.getMany(['1', '2'])).toEqual([{ score: 6 }, undefined]);
+    expect([await users.delete('1'), await users.delete('1'), await users.get('1')]).toEqual([true, false, undefined]);
+  });
+
+  test('apply in call order, with the value that the record had at the call', async () => {
+    const { users } = await setUp();
+    const user = { score: 1 };
+    const writes = [users.put('1', { score: 0 }, { ttl: 60 }), users.delete('1'), users.put('1', user)];
+    user.score = 2;
+    await Promise.all(writes);
+    expect(await users.get('1')).toEqual({ score: 1 });
+  });
+
+  test('give a unique value to one of many claimants, and free it when it changes', async () => {
+    const { users, declare } = await setUp();
+    const claims = await Promise.allSettled(
+      Array.from({ length: 20 }, (_, i) => declare().put(idOf(i), { email: 'a' })),
+    );
+    expect(claims.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
+    const [owner] = (await users.find({ email: 'a' }))!;
+    const error = await users.put('x', { email: 'a' }).catch((reason: unknown) => reason);
+    expect(error).toBeInstanceOf(DuplicateError);
+    expect(error).toMatchObject({ code: 'duplicate', fields: ['email'], ids: [owner, 'x'] });
+    await users.put(owner, { email: 'b' });
+    expect(await users.find({ email: 'a' })).toBeUndefined();
+    await users.putAll([
+      ['x', { email: 'a' }],
+      ['y', { email: null }],
+      ['z', {}],
+    ]);
+    expect(await idsOf(users.map({ email: null }))).toEqual(['y', 'z']);
+  });
+
+  test('batch concurrent inserts, of which only the duplicates fail', async () => {
+    const { users } = await setUp();
+    await users.ready();
+    const inserts = Array.from({ length: 300 }, (_, i) => users.put(idOf(i), { email: String(i >> 1) }));
+    const rejected = (await Promise.allSettled(inserts)).filter(({ status }) => status === 'rejected');
+    expect(rejected).toEqual(Array(150).fill({ status: 'rejected', reason: expect.any(DuplicateError) }));
+    expect([await users.count(), await users.reindex()]).toEqual([150, clean]);
+  });
+
+  test('store the documented format', async () => {
+    const { db, users } = await setUp();
+    await users.putAll([
+      ['1', { email: 'É !', team: 'red', score: -2 }],
+      ['2', { score: 2.5 }],
+    ]);
+    const { indexes } = (await db.json.get<{ indexes: { id: string }[] }>('collection/users/schema'))!;
+    const entries = indexes
+      .map(({ id }) => `collection/users/index/${id}/entries/`)
+      .map(async (prefix) => Array.from(await db.text.map(prefix), ([key, id]) => [key.slice(prefix.length), id]));
+    expect(await Promise.all(entries)).toEqual([
+      [
+        ['- 2', '2'],
+        ['sÉ!20!21 ', '1'],
+      ],
+      [
+        ['- nc004000000000000 2', '2'],
+        ['sred n3fffffffffffffff 1', '1'],
+      ],
+    ]);
+  });
+
+  test('expire a record with its entries, also after an update and a build', async () => {
+    const { db, plain, users } = await setUp();
+    await plain.put('1', { email: 'a', team: 'red' }, { ttl: 600 });
+    await plain.put('2', { email: 'b', team: 'red' }, { ttl: 600 });
+    await users.ready();
+    await plain.update('2', () => ({ email: 'c', team: 'blue' }));
+    await atomically(db, async (tx) => {
+      await users.in(tx).put('3', { email: 'd' }, { ttl: 600 });
+      await users.in(tx).update('3', () => ({ email: 'e' }));
+    });
+    await users.put('4', { email: 'f' }, { ttl: 600 });
+    await users.put('4', { email: 'f' });
+    const { kvs } = await db.kv.get('collection/users/records/', { prefix: true });
+    for (const lease of new Set(kvs.map((kv) => kv.lease))) if (lease !== 0n) await db.lease.revoke(lease);
+    expect([await idsOf(users.map()), await indexKeyCount(db)]).toEqual([['4'], 2]);
+  });
+
+  test.each([
+    [{ team: ['a'] }, /field team is an array/],
+    [{ team: {} }, /field team is of type object/],
+    [{ team: 'é'.repeat(4_097) }, /longer than 8192 bytes/],
+    [{ team: '\ud83d' }, /unpaired surrogate/],
+    [{ team: new Date(8e15) }, /years 0 to 9999/],
+    [{ team: Number.NaN }, /record.team as JSON/],
+    [{ address: [{ city: 'a' }] }, /address.city is an array or inside one/],
+    [{ 'address.city': 'a' }, /dot in its name/],
+    [[], /must be an object, not an array/],
+    [undefined, /must be an object, not undefined/],
+  ])('reject a record that cannot be indexed: %#', async (record, message) => {
+    const { db, plain } = await setUp();
+    await new Collection<User>(db, 'users', { indexes: ['team', 'address.city'] }).ready();
+    await expect(plain.put('1', record as User)).rejects.toThrow(message);
+    expect(await db.text.count('collection/')).toBe(1);
+  });
+
+  test('take records near the request limit, and the longest indexed values', async () => {
+    const { plain, users } = await setUp();
+    const large = { email: 'a', team: 'red', filler: 'x'.repeat(1_500_000) };
+    await plain.put('large', large);
+    await plain.putAll(Array.from({ length: 130 }, (_, i) => [idOf(i), { email: idOf(i).padEnd(8_192) }]));
+    await users.ready();
+    await users.update('large', (user) => ({ ...user, email: 'b' }));
+    expect(await users.find({ email: 'b' })).toEqual(['large', { ...large, email: 'b' }]);
+    expect((await users.find({ email: idOf(7).padEnd(8_192) }))?.[0]).toBe(idOf(7));
+    expect(await users.reindex()).toEqual(clean);
+  });
+
+  test('store the result of parse, and page by the stored values', async () => {
+    const { db, plain } = await setUp();
+    const parse = z.object({ email: z.string().toLowerCase(), score: z.number().default(5) });
+    const users = new Collection(db, 'users', { parse, unique: ['email'], indexes: ['score'] });
+    await users.put('1', { email: 'A', score: 1 });
+    await expect(users.put('2', { email: 'a', score: 1 })).rejects.toThrow(DuplicateError);
+    await expect(users.put('2', { email: 2 } as never)).rejects.toThrow(/email: /);
+    await plain.putAll([
+      ['old', { email: 'b' }],
+      ['bad', { score: 9 }],
+    ]);
+    const [after] = await users.map({}, { by: 'score', limit: 1 });
+    expect(after).toEqual(['old', { email: 'b', score: 5 }]);
+    await expect(users.map({}, { by: 'score', after })).rejects.toMatchObject({ name: 'InvalidValueError' });
+    const onInvalid = vi.fn();
+    expect(await idsOf(users.map({}, { by: 'score', after, onInvalid }))).toEqual(['1']);
+    expect(onInvalid).toHaveBeenCalledOnce();
+  });
+});
+
+describe('queries', () => {
+  test.each([
+    [{ score: 1 }, {}, "add 'score' to the indexes"],
+    [{ team: 'a' }, { by: 'email' }, "add [ 'team', 'email' ] to the indexes"],
+    [{ team: undefined }, {}, 'team is undefined'],
+    [{ team: { $ne: 1 } }, {}, 'team is of type object'],
+    [{ team: 'a' }, { start: 1 }, 'start and end need by'],
+    [{ team: 'a' }, { by: 'score', start: 2, end: 1, reverse: true }, 'swap them'],
+    [{ team: 'a' }, { after: '1' }, 'after must be the last [id, record]'],
+    [new Map([['team', 'a']]), {}, 'takes an object of fields'],
+  ])('reject %o with %o', async (where, options, message) => {
+    const { users } = await setUp();
+    const error = await users.map(where as never, options as never).catch((reason: unknown) => reason);
+    expect(error).toBeInstanceOf(TypeError);
+    expect((error as Error).message).toContain(message);
+  });
+
+  test('scan at one revision', async () => {
+    const { users } = await setUp(300);
+    const scores: unknown[] = [];
+    for await (const [, { score }] of users.scan({ team: 'red' })) {
+      if (scores.push(score) === 1) await users.put(idOf(299), { team: 'red', score: -1 });
+    }
+    expect(scores).toEqual(Array.from({ length: 300 }, (_, i) => i));
+  });
+
+  test('never return a record that a bypassing write has changed, and reindex repairs the indexes', async () => {
+    const { db, users } = await setUp(4);
+    await users.ready();
+    await db.json.put('collection/users/records/0000', { email: 'new', team: 'blue' });
+    await db.json.delete('collection/users/records/0001');
+    expect([await users.find({ email: '0@x' }), await users.find({ email: '1@x' })]).toEqual([undefined, undefined]);
+    expect(await idsOf(users.map({ team: 'red' }, { limit: 1 }))).toEqual(['0002']);
+    expect(await atomically(db, (tx) => idsOf(users.in(tx).map({ team: 'red' }, { limit: 1 })))).toEqual(['0002']);
+    await users.put('heir', { email: '1@x' });
+    expect(await users.reindex()).toEqual({ added: 2, removed: 3 });
+    expect([(await users.find({ email: 'new' }))?.[0], await users.count({ team: 'red' })]).toEqual(['0000', 2]);
+    await db.json.put('collection/users/records/twin', { email: 'new', team: 'green' });
+    await expect(users.reindex()).rejects.toMatchObject({ ids: ['0000', 'twin'] });
+    await users.delete('twin');
+    await db.text.put('collection/users/records/0002', '{');
+    await expect(users.reindex()).rejects.toThrow(/"0002".*not a JSON object/);
+    await users.put('0002', {});
+    expect([await users.reindex(), (await users.find({ email: 'new' }))?.[0]]).toEqual([clean, '0000']);
+  });
+});
+
+describe('transactions', () => {
+  test('commit records with jobs in a namespace, and see their own writes', async () => {
+    const { db } = await setUp();
+    const tenant = db.namespace('tenant/');
+    const [users, mails] = [new Collection<User>(tenant, 'users', declared), new Queue(tenant, 'mails')];
+    const found = await atomically(db.namespace('tenant/'), async (tx) => {
+      await tx.get('fixes the revision before the index exists');
+      await users.in(tx).put('1', { email: 'a' });
+      tx.include(mails.prepare({ id: '1' }));
+      return users.in(tx).find({ email: 'a' });
+    });
+    expect(found).toEqual(['1', { email: 'a' }]);
+    expect([await mails.counts(), await db.text.count('collection/')]).toMatchObject([{ ready: 1 }, 0]);
+  });
+
+  test('check concurrent writes against each other, and keep nothing of a rejected one', async () => {
+    const { db, users, plain } = await setUp();
+    await users.ready();
+    const outcomes = await atomically(db, (tx) =>
+      Promise.allSettled([
+        users.in(tx).put('1', { email: 'a' }),
+        plain.in(tx).put('2', { email: 'a' }),
+        ...[1, 2].map(() => users.in(tx).update('3', (user) => ({ score: (user?.score ?? 0) + 1 }))),
+      ]),
+    );
+    expect(outcomes.filter(({ status }) => status === 'rejected')).toHaveLength(1);
+    expect([await users.count(), await users.get('3'), await users.reindex()]).toEqual([2, { score: 2 }, clean]);
+  });
+
+  test('run again if an index is added before they commit', async () => {
+    const { db, users, plain } = await setUp(1);
+    await atomically(db, async (tx) => {
+      await plain.in(tx).put('late', { email: 'a' });
+      await users.ready();
+    });
+    expect(await users.find({ email: 'a' })).toEqual(['late', { email: 'a' }]);
+  });
+
+  test('reject a transaction that cannot keep the indexes right', async () => {
+    const { db, users } = await setUp(1);
+    const use = (tx: AtomicTransaction) => users.in(tx).find({ email: '0@x' });
+    await expect(atomically(db.namespace('other/'), use)).rejects.toThrow(/another handle or namespace/);
+    await expect(atomically(db, use, { isolation: 'readCommitted' })).rejects.toThrow(/readCommitted/);
+    expect(() => users.in(db as never)).toThrow(/callback of atomically/);
+    await expect(atomically(db, use, { readOnly: true, prefetch: ['a'] })).rejects.toThrow(/await ready/);
+    expect((await atomically(db, use, { readOnly: true }))?.[0]).toBe('0000');
+  });
+});
+
+describe('builds', () => {
+  test('let writers continue, hide the partial index, and report their progress', async () => {
+    const { db, plain } = await setUp(400);
+    const users = new Collection<User>(db, 'users', { indexes: ['team'] });
+    let counting: Promise<number> | undefined;
+    beforeBatch(db, 2, async () => {
+      counting = users.count({ team: 'red' });
+      await users.put(idOf(130), { team: 'blue' });
+      await Promise.all([
+        plain.delete(idOf(131)),
+        plain.put(idOf(0), { team: 'blue' }),
+        plain.put('new', { team: 'red' }),
+      ]);
+    });
+    const progress: BuildProgress[] = [];
+    await users.ready({ onProgress: (one) => progress.push(one) });
+    expect([await counting, await users.reindex()]).toEqual([398, clean]);
+    expect([...new Set(progress.map(({ indexed }) => indexed))]).toEqual([0, 125, 250, 375, 400]);
+    expect(progress.at(-1)).toEqual({ fields: ['team'], indexed: 400, total: 400 });
+  });
+
+  test('resume at the checkpoint', async () => {
+    const { db } = await setUp(400);
+    const declare = () => new Collection<User>(db, 'users', { unique: ['email'] });
+    beforeBatch(db, 4, () => Promise.reject(new Error('crash')));
+    await expect(declare().ready()).rejects.toThrow('crash');
+    const indexed: number[] = [];
+    await declare().ready({ onProgress: (progress) => indexed.push(progress.indexed) });
+    expect([indexed[0], await declare().reindex(), await indexKeyCount(db)]).toEqual([250, clean, 400]);
+  });
+
+  test.each([1, 299])('fail with the ids of a duplicate at record %i, and succeed once it is fixed', async (i) => {
+    const { db, plain, users } = await setUp(300);
+    await plain.put(idOf(i), { email: '0@x' });
+    const duplicate = { name: 'DuplicateError', ids: ['0000', idOf(i)] };
+    await expect(users.ready()).rejects.toMatchObject(duplicate);
+    await expect(users.find({ email: '0@x' })).rejects.toMatchObject(duplicate);
+    const warnings = await warningsOf(() => users.put(idOf(i), { email: 'fixed' }));
+    expect(warnings).toEqual([expect.stringContaining('writes do not enforce a unique index')]);
+    await users.ready();
+    expect([await users.reindex(), await indexKeyCount(db)]).toEqual([clean, 600]);
+  });
+
+  test('reject a new duplicate, but not a write of an old one', async () => {
+    const { db, plain } = await setUp(300);
+    await plain.put(idOf(200), { email: '0@x' });
+    beforeBatch(db, 2, async () => {
+      await expect(plain.put('new', { email: '1@x' })).rejects.toThrow(DuplicateError);
+      await plain.put(idOf(200), { email: '0@x', score: 7 });
+    });
+    const users = new Collection<User>(db, 'users', { unique: ['email'] });
+    await expect(users.ready()).rejects.toMatchObject({ ids: ['0000', '0200'] });
+    expect([await plain.get('0200'), await indexKeyCount(db)]).toEqual([{ email: '0@x', score: 7 }, 0]);
+  });
+
+  test('leave no key if the index is dropped meanwhile', async () => {
+    const { db, plain } = await setUp(300);
+    beforeBatch(db, 2, () => plain.dropIndex('team'));
+    const users = new Collection<User>(db, 'users', { indexes: ['team'] });
+    await expect(users.ready()).rejects.toMatchObject({ code: 'indexUnavailable' });
+    expect(await indexKeyCount(db)).toBe(0);
+  });
+
+  test('end quietly when the store is closed', async () => {
+    const { db } = await setUp(300);
+    beforeBatch(db, 2, () => db.close());
+    const users = new Collection<User>(db, 'users', { indexes: ['team'] });
+    const query = () => expect(users.count({ team: 'red' })).rejects.toMatchObject({ name: 'ClosedError' });
+    expect(await warningsOf(query)).toEqual([]);
+  });
+});
+
+describe('a process that declares an index', () => {
+  test('does not undo its drop, and uses it again once another process adds it', async () => {
+    const { db, plain, users, declare } = await setUp(3);
+    await users.ready();
+    const drops = [['team', 'score'], 'email', 'email'];
+    const dropped = [];
+    for (const fields of drops) dropped.push(await plain.dropIndex(fields));
+    expect(dropped).toEqual([true, true, false]);
+    for (const query of [
+      () => users.find({ email: '0@x' }),
+      () => users.map({ team: 'red' }),
+      () => users.count({ team: 'red' }),
+    ])
+      await expect(query()).rejects.toThrow(/was dropped/);
+    expect(await warningsOf(() => users.put('0000', { email: 'new' }))).toHaveLength(1);
+    expect(await indexKeyCount(db)).toBe(0);
+    await declare().ready();
+    expect([(await users.find({ email: 'new' }))?.[0], await users.count({ team: 'red' })]).toEqual(['0000', 2]);
+  });
+
+  test('adds it again after all keys were deleted', async () => {
+    const { db, users } = await setUp();
+    await users.put('1', { email: 'a' });
+    await db.json.deletePrefix('collection/');
+    await users.put('2', { email: 'a' });
+    await expect(users.put('3', { email: 'a' })).rejects.toThrow(DuplicateError);
+  });
+});
+
+test('a misspelled field, or a value of the wrong type, does not compile', async () => {
+  const { db, users } = await setUp();
+  const rejected = [
+    // @ts-expect-error
+    () => users.find({ emial: 'a' }),
+    // @ts-expect-error
+    () => users.map({ team: 'red' }, { by: 'scroe' }),
+    // @ts-expect-error
+    () => users.count({ 'address.ctiy': 'a' }),
+  ];
+  for (const query of rejected) await expect(query()).rejects.toThrow(/no index serves/);
+  // @ts-expect-error
+  new Collection<User>(db, 'a', { unique: ['emial'] });
+  // @ts-expect-error
+  new Collection<User>(db, 'a', { indexes: [['team', 'scroe']] });
+  // @ts-expect-error: an object cannot be indexed.
+  new Collection<User>(db, 'a', { indexes: ['address'] });
+  // @ts-expect-error
+  await users.map({ team: 1 });
+  // @ts-expect-error
+  await users.count({ team: 'red' }, { by: 'score', start: 'a' });
+  await new Collection(db, 'untyped', { indexes: [['a', 'b.c']] }).map({ a: 1 }, { by: 'b.c', start: new Date() });
+});
