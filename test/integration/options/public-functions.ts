@@ -297,10 +297,8 @@ const recipes: Functions = {
     reindex: (records, o) => records.reindex(o),
   }),
   'collection.find': call((db, o) => new Collection(db, 'c', { unique: ['a'] }).find({ a: 1 }, o)),
-  ...methodsOf('collection.in', ({ db }) => ({ db, records: new Collection(db, 'c') }), {
-    map: ({ db, records }, o) => atomically(db, (tx) => records.in(tx).map({}, o)),
-    put: ({ db, records }, o) => atomically(db, (tx) => records.in(tx).put('k', {}, o)),
-  }),
+  'collection.in.map': inTransaction((tx, o, db) => new Collection(db, 'c').in(tx).map({}, o)),
+  'collection.in.put': inTransaction((tx, o, db) => new Collection(db, 'c').in(tx).put('k', {}, o)),
   publish: call((db, o) => publish(db, 'c', 1, o)),
   subscribe: call(async (db, o) => (await subscribe(db, 'c', nothing, o)).close()),
   createAdapter: call((db, o) => typeof createAdapter(db, o)),
@@ -389,7 +387,7 @@ async function queueWithJob({ db }: { readonly db: ValueSpace }): Promise<Queue>
 }
 
 /** Calls a method of a transaction that is already running, and then commits it. */
-function inTransaction(method: (atomic: AtomicTransaction, options: never) => unknown): PublicFunction {
+function inTransaction(method: (atomic: AtomicTransaction, options: never, db: ValueSpace) => unknown): PublicFunction {
   return {
     prepare: ({ db }) =>
       new Promise((resolve) => {
@@ -398,7 +396,7 @@ function inTransaction(method: (atomic: AtomicTransaction, options: never) => un
           (atomic) =>
             new Promise<unknown>((done) =>
               resolve((o) => {
-                done(method(atomic, o));
+                done(method(atomic, o, db));
                 return committed;
               }),
             ),
