@@ -19,9 +19,13 @@ import {
 } from '@quorate/proto';
 import { keyOf, rangeEndOf } from './keys.ts';
 
+/** The most operations or comparisons on single keys in one step, because each may copy a large value. */
+export const keyOpsPerStep = 128;
+
 /** The work of the current step, which the comparisons of a list share. */
 interface StepSize {
   rowCount: number;
+  valueCount: number;
 }
 
 /** Limits of one step, which also keep a comparison that fails early from reading a whole range. */
@@ -37,26 +41,34 @@ const versionFields: Readonly<Partial<Record<number, keyof KeyVersion>>> = {
 
 /**
  * Returns whether all comparisons hold, which is true for an empty list. Large ranges take several
- * steps, and so do many small ones.
+ * steps, and so do many small ones or many values.
  */
 export function* compareAll(view: ReadTxn, compares: readonly Compare[]): Steps<boolean> {
-  const step: StepSize = { rowCount: 0 };
+  const step: StepSize = { rowCount: 0, valueCount: 0 };
   for (const compare of compares) {
+    if (readsValue(compare) && ++step.valueCount > keyOpsPerStep) {
+      step.valueCount = 1;
+      yield;
+    }
     const isTrue = isOnRange(compare) ? yield* holdsForAll(view, compare, step) : holdsForKey(view, compare);
     if (!isTrue) return false;
   }
   return true;
 }
 
-/** Like {@link compareAll}, but without steps. Returns undefined if a comparison is on a range. */
+/** Like {@link compareAll}, but without steps. Returns undefined if they may need several. */
 export function compareKeys(view: ReadTxn, compares: readonly Compare[]): boolean | undefined {
-  if (compares.some(isOnRange)) return undefined;
+  if (compares.some(isOnRange) || (compares.length > keyOpsPerStep && compares.some(readsValue))) return undefined;
   for (const compare of compares) if (!holdsForKey(view, compare)) return false;
   return true;
 }
 
 function isOnRange({ rangeEnd }: Compare): boolean {
   return rangeEnd.length > 0;
+}
+
+function readsValue({ target }: Compare): boolean {
+  return versionFields[target] === undefined;
 }
 
 function holdsForKey(view: ReadTxn, compare: Compare): boolean {

@@ -230,6 +230,19 @@ test('comparisons on many small ranges take several steps, and all of them count
   expect([succeeds(exists), succeeds({ ...exists, version: 1 })]).toEqual([true, false]);
 });
 
+test('reads and value comparisons of many single keys take several steps, and all of them count', () => {
+  const respond = (request: Partial<TxnRequest>) =>
+    readonlyTxnResponse(machine.store.read(), TxnRequest.create(request), testPrefix, 500);
+  const responseTo = (request: Partial<TxnRequest>) => TxnResponse.decode(finishSteps(respond(request))!);
+  const success = Array(1_000).fill(op.get('a'));
+  const equals = Compare.create({ key: bytes('a'), target: 3, result: 0, value: bytes('2') });
+  const compare = Array(1_000).fill(equals);
+  expect([[...respond({ success })].length, [...respond({ compare })].length]).toEqual([7, 7]);
+  expect([...respond({ compare: compare.slice(0, 128), success: success.slice(0, 128) })]).toEqual([]);
+  expect(responseTo({ compare, success }).responses).toHaveLength(1_000);
+  expect(responseTo({ compare: [...compare, { ...equals, value: bytes('1') }] }).succeeded).toBe(false);
+});
+
 test('a transaction has the same effect whether or not a caller is waiting', async () => {
   const requests = fc.array(txnRequests, { minLength: 1, maxLength: 6 });
   await fc.assert(

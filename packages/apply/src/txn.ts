@@ -22,7 +22,7 @@ import {
 } from '@quorate/proto';
 import type { LeaseLookup, Outcome, ReplicatedStore } from './applier.ts';
 import { hasKnownSort } from './check.ts';
-import { compareAll, compareKeys } from './compare.ts';
+import { compareAll, compareKeys, keyOpsPerStep } from './compare.ts';
 import { intervalEndOf, KeyIntervals } from './key-intervals.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
 import { rangeInSteps, rangeParts } from './range.ts';
@@ -191,7 +191,7 @@ class Checks {
 /**
  * Runs the operations and stores their responses, except for the reads beyond `limit`. `txn` is
  * the same as `view` if any operation writes. It yields after each operation on a range, so that
- * many short ranges do not add up to one long step.
+ * many short ranges do not add up to one long step, and after every `keyOpsPerStep` operations.
  */
 function* execute(
   view: ReadTxn,
@@ -202,6 +202,7 @@ function* execute(
 ): Steps<void> {
   // In a generator, for...of allocates an object per iteration.
   for (let i = 0; i < operations.length; i++) {
+    if (i > 0 && i % keyOpsPerStep === 0) yield;
     const { op, responses, at } = operations[i]!;
     const { requestRange: range, requestPut: put, requestDeleteRange: deletion } = op;
     if (put !== undefined) {

@@ -52,7 +52,6 @@ describe('a transaction of empty comparisons', () => {
   test.each([
     [128, 200_000],
     [10_000, 200_000],
-    [10_000, 200_000],
     [20_000, 400_000],
   ])('with maxTxnOps %i has at most %i', (maxTxnOps, itemsMax) => {
     const codec = boundedCodec(TxnRequest, maxTxnOps);
