@@ -17,7 +17,7 @@ afterEach(() => rmSync(directory, { recursive: true }));
 
 /** Returns the files of the directory that a new child process has open. */
 function inheritedFiles(): string[] {
-  const listing = execFileSync('ls', ['-l', '/proc/self/fd'], { encoding: 'utf8' });
+  const listing = execFileSync('/bin/ls', ['-l', '/proc/self/fd'], { encoding: 'utf8' });
   return listing.split('\n').flatMap((line) => line.split(`${directory}/`).slice(1));
 }
 

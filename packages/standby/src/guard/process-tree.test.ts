@@ -78,7 +78,7 @@ test.each([
 });
 
 test('finds descendants through ps on other systems', needs('ps', existsSync('/bin/ps')), async () => {
-  const child = spawn('/bin/sh', ['-c', '(sleep 1000 & echo started; wait); true']);
+  const child = spawn('/bin/sh', ['-c', '(/bin/sleep 1000 & echo started; wait); read line']);
   await once(child.stdout, 'data');
   const os = { ...realSystem, process: { platform: 'darwin', kill: process.kill } } as OperatingSystem;
   new ProcessTree(os, { pid: child.pid, session: 0 }).signal('SIGTERM');
