@@ -190,6 +190,7 @@ describe('queries', () => {
     [{ team: 'a' }, { by: 'email' }, "add [ 'team', 'email' ] to the indexes"],
     [{ team: undefined }, {}, 'team is undefined'],
     [{ team: { $ne: 1 } }, {}, 'team is of type object'],
+    [{ address: { city: 'Oslo' } }, {}, 'a nested field is named by its path'],
     [{ team: 'a' }, { start: 1 }, 'start and end need by'],
     [{ team: 'a' }, { by: 'score', start: 2, end: 1, reverse: true }, 'swap them'],
     [{ team: 'a' }, { after: '1' }, 'after must be the last [id, record]'],
@@ -199,6 +200,13 @@ describe('queries', () => {
     const error = await users.map(where as never, options as never).catch((reason: unknown) => reason);
     expect(error).toBeInstanceOf(TypeError);
     expect((error as Error).message).toContain(message);
+  });
+
+  test('continue after a record that the caller has modified', async () => {
+    const { users } = await setUp(4);
+    const [, after] = await users.map({ team: 'red' }, { limit: 2 });
+    after![1].score! += 100;
+    expect(await idsOf(users.map({ team: 'red' }, { after }))).toEqual(['0002', '0003']);
   });
 
   test('scan at one revision', async () => {
@@ -229,6 +237,14 @@ describe('queries', () => {
     await users.put('0002', {});
     expect([await users.reindex(), (await users.find({ email: 'new' }))?.[0]]).toEqual([clean, '0000']);
   });
+
+  test('reindex repairs the other indexes if a build fails', async () => {
+    const { db, users } = await setUp(1);
+    await new Collection<User>(db, 'users', { indexes: declared.indexes }).ready();
+    await db.json.put('collection/users/records/twin', { email: '0@x', team: 'red' });
+    await expect(users.reindex()).rejects.toThrow(DuplicateError);
+    expect(await idsOf(users.map({ team: 'red' }))).toEqual(['twin', '0000']);
+  });
 });
 
 describe('transactions', () => {
@@ -258,6 +274,18 @@ describe('transactions', () => {
     );
     expect(outcomes.filter(({ status }) => status === 'rejected')).toHaveLength(1);
     expect([await users.count(), await users.get('3'), await users.reindex()]).toEqual([2, { score: 2 }, clean]);
+  });
+
+  test('commit nothing if a write is not awaited', async () => {
+    const { db, users } = await setUp();
+    let write: Promise<void> | undefined;
+    const committing = atomically(db, (tx) => {
+      write = users.in(tx).put('1', { email: 'a' });
+      tx.json.put('mail', '1');
+    });
+    await expect(committing).rejects.toThrow('await each call');
+    await write;
+    expect([await users.get('1'), await db.json.get('mail')]).toEqual([undefined, undefined]);
   });
 
   test('run again if an index is added before they commit', async () => {
