@@ -5,6 +5,7 @@ import { auth } from './catalog/auth.ts';
 import { backup } from './catalog/backup.ts';
 import { budget } from './catalog/budget.ts';
 import { client } from './catalog/client.ts';
+import { collections } from './catalog/collections.ts';
 import { deduplication } from './catalog/deduplication.ts';
 import { fleet } from './catalog/fleet.ts';
 import { include } from './catalog/include.ts';
@@ -47,6 +48,7 @@ export const areas: ReadonlyMap<string, readonly Bug[]> = new Map(
     'row-cache': rowCache,
     'read-leases': readLeases,
     recipes,
+    collections,
     backup,
     standby,
     'shared-directory': sharedDirectory,

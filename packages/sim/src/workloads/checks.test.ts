@@ -7,6 +7,7 @@ import { ConditionFailedError, KvError, LiveMap, op, RpcError, StatusCode } from
 import { Calls } from '@quorate/client/internal';
 import { type Compare, type RequestOp, services, type TxnRequest } from '@quorate/proto';
 import { SharedReplica } from '@quorate/quorate/internal';
+import { Collection } from '@quorate/recipes/collection';
 import { Queue } from '@quorate/recipes/queue';
 import { afterEach, expect, test, vi } from 'vitest';
 import { HostClock } from '../cluster/host-clock.ts';
@@ -85,6 +86,8 @@ const saboteurs = {
   }),
   'false condition failures': breakCalls([kv.txn.path], () => Promise.reject(new ConditionFailedError('none')), 10),
   'empty prepared jobs': () => void vi.spyOn(Queue.prototype, 'prepare').mockReturnValue({ id: '', ops: [] }),
+  'wrong counts': () => void vi.spyOn(Collection.prototype, 'count').mockResolvedValue(-1),
+  'skipped builds': () => void vi.spyOn(Collection.prototype, 'ready').mockResolvedValue(undefined),
   'no retries': breakCalls([...writes, kv.range.path], () =>
     Promise.reject(new RpcError({ status: StatusCode.UNAVAILABLE, details: 'dropped', endpoint: '', sent: false })),
   ),
@@ -188,6 +191,12 @@ const cases: [workloads: string, saboteur: keyof typeof saboteurs, ...violations
   ['client-shop', 'lost writes', 'was acknowledged, but not applied'],
   ['client-shop', 'lost deletes', 'completed the jobs []'],
   ['client-shop', 'empty prepared jobs', 'added the jobs []'],
+  ['client-collections', 'no conditions', 'it had not read', 'after the outdated result'],
+  ['client-collections', 'lost deletes', 'has the stale entry', 'outlived its delete', 'atomically', 'dropping the index'],
+  ['client-collections', 'lost writes', 'was acknowledged, but not stored'],
+  ['client-collections', 'stale reads', 'the query {', 'find of'],
+  ['client-collections', 'wrong counts', 'the count of'],
+  ['client-collections', 'skipped builds', 'ready() resolved without'],
   ['embedded hot-keys', 'stale reads', 'stale read'],
   ['shared-directory', 'lost writes', 'does not find', 'is lost'],
   ['shared-directory', 'false owners', 'without its lock', 'db.isOwner'],

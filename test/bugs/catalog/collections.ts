@@ -1,0 +1,30 @@
+/** Bugs in collections: wrong index entries, a unique value with two owners, and queries of a partial index. */
+import type { Bug } from '../bug.ts';
+
+export const collections: readonly Bug[] = [
+  {
+    id: 'backfill-indexes-a-changed-record',
+    violates: 'safety',
+    fault: 'A build writes the entry of a record that has changed since it was read, so the entry is stale.',
+    file: 'packages/recipes/src/collection/backfill.ts',
+    from: '{ compare: [isUnchanged], success }',
+    to: '{ compare: [], success }',
+  },
+  {
+    id: 'backfill-overwrites-a-unique-entry',
+    violates: 'safety',
+    fault:
+      'A build overwrites the entry of another record, so a unique index becomes ready with two owners of a value.',
+    file: 'packages/recipes/src/collection/backfill.ts',
+    from: "[isUnchanged, compare.version(key, '=', 0)]",
+    to: '[isUnchanged]',
+  },
+  {
+    id: 'query-trusts-a-cached-schema',
+    violates: 'safety',
+    fault: 'A query does not check that its index is still ready, so it misses records after a drop.',
+    file: 'packages/recipes/src/collection/reader.ts',
+    from: 'if (!isReadyIn(catalog.decode(stored.pop()?.value), index)) continue rounds;',
+    to: 'stored.pop();',
+  },
+];
