@@ -209,6 +209,25 @@ describe('queries', () => {
     expect(await idsOf(users.map({ team: 'red' }, { after }))).toEqual(['0002', '0003']);
   });
 
+  test.each<[string, (users: Collection<User>) => Promise<unknown>]>([
+    ['changed', (users) => users.put('0001', { team: 'red', score: 1, email: 'new' })],
+    ['deleted', (users) => users.delete('0001')],
+    ['no longer indexed', (users) => users.dropIndex(['team', 'score'])],
+  ])('return a page as of its entries if a record is %s before it is read', async (_, write) => {
+    const { db, users, plain } = await setUp(3);
+    const page = () => users.map({ team: 'red' }, { limit: 2 });
+    const before = await page();
+    const txn = vi.spyOn(db.kv, 'txn');
+    expect([await page(), txn.mock.calls.length]).toEqual([before, 0]);
+    const get = db.kv.get.bind(db.kv);
+    vi.spyOn(db.kv, 'get').mockImplementationOnce(async (...args) => {
+      const entries = await get(...args);
+      await write(plain);
+      return entries;
+    });
+    expect(await page()).toEqual(before);
+  });
+
   test('scan at one revision', async () => {
     const { users } = await setUp(300);
     const scores: unknown[] = [];

@@ -43,6 +43,7 @@ export class KeyServices extends ValueSpace {
   static {
     callerAccess.callerOf = (services) => (services as KeyServices).#caller;
     callerAccess.isEmbedded = (services) => #caller in services && services.#caller.endpoints[0] === embeddedEndpoint;
+    callerAccess.isInProcess = (services) => #caller in services && services.#caller.isInProcess === true;
     callerAccess.scopeOf = (services) =>
       #caller in services ? scopeOf(services.#caller) : { root: services, prefix: '' };
   }

@@ -16,5 +16,7 @@ export const callerAccess = {} as {
   callerOf: (services: object) => Caller;
   /** Returns true for a handle from `open()`, or a namespace of one. */
   isEmbedded: (services: object) => boolean;
+  /** Returns true while the handle's member runs in this process, so that a call crosses no socket. */
+  isInProcess: (services: object) => boolean;
   scopeOf: (services: object) => Scope;
 };

@@ -86,6 +86,9 @@ export class CallFaults {
       get endpoints() {
         return caller.endpoints;
       },
+      get isInProcess() {
+        return caller.isInProcess === true;
+      },
       get acceptsLargeResponses() {
         return caller.acceptsLargeResponses === true;
       },
