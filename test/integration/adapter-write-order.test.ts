@@ -40,12 +40,12 @@ async function openMember(tuning = {}): Promise<Quorate> {
 
 /** Holds back the next lease grant until the returned function is called. */
 function stallNextGrant({ lease }: Quorate): () => void {
-  const grant = lease.grant.bind(lease);
+  const grant = lease.grantFixed.bind(lease);
   let resume!: () => void;
   const resumed = new Promise<void>((resolve) => {
     resume = resolve;
   });
-  vi.spyOn(lease, 'grant').mockImplementationOnce((...args) => resumed.then(() => grant(...args)));
+  vi.spyOn(lease, 'grantFixed').mockImplementationOnce((...args) => resumed.then(() => grant(...args)));
   return resume;
 }
 
@@ -70,7 +70,7 @@ describe.for(Object.entries(adapters))('%s', ([, adapterOf]) => {
     const db = await openMember();
     const store = adapterOf(db);
     const first = store.set('k', 'old', 19_000);
-    vi.spyOn(db.lease, 'grant').mockRejectedValueOnce(new KvError('noSpace'));
+    vi.spyOn(db.lease, 'grantFixed').mockRejectedValueOnce(new KvError('noSpace'));
     const results = await Promise.allSettled([first, store.set('other', 'lost', 19_000), store.delete('k')]);
     expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
     expect([await store.get('k'), await store.get('other')]).toEqual([undefined, undefined]);
