@@ -57,6 +57,16 @@ test.for(releasesSince('0.4.5'))('a user of %s keeps the password and the permis
   await expect(alice.text.get('leased')).rejects.toThrow('permission denied');
 });
 
+/**
+ * In these backups, a renewable lease has 599 of its 600 s left. Their releases exported that remainder. An export
+ * now omits it, because the lease may have been renewed since, and has the same bytes otherwise.
+ */
+const digestsWithoutRemainingTtl: Readonly<Record<string, string>> = {
+  '0.12.0': '2ec99c44e87a4353',
+  '0.13.0': 'd3c00e1a5792094d',
+  '0.16.0': '04e89817fc8cfabd',
+};
+
 test.for(releasesSince('0.5.0'))(
   'a continuous backup of %s is listed, exported, verified and continued',
   async (version) => {
@@ -72,7 +82,7 @@ test.for(releasesSince('0.5.0'))(
     expect(await backup('list', '-w', 'json')).toBe(list);
     const file = join(directory, 'exported.db');
     await backup('export', file, '--rev', `${exported.revision}`);
-    expect(digestOf(readFileSync(file))).toBe(exported.digest);
+    expect(digestOf(readFileSync(file))).toBe(digestsWithoutRemainingTtl[version] ?? exported.digest);
 
     await db.kv.put('new', 'v');
     expect(await backup('run', '--once')).toBe(
