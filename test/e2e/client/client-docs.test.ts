@@ -36,13 +36,13 @@ const [embeddedSetup, ...keyValue] = examplesOf('key-value-api.md', 'js|ts');
 const connecting = keyValue.find(({ name }) => name === 'Connecting')!;
 const others = keyValue.filter((example) => example !== connecting);
 const recipes = [
-  'collections.md',
   'job-queue.md',
   'scheduler.md',
   'locks.md',
   'pubsub.md',
   'rate-limiter-cache-and-sessions.md',
   'job-patterns.md',
+  'collections.md',
 ].flatMap((page) => examplesOf(page, 'js|ts').map(({ name, code }) => ({ name: `${page}: ${name}`, code })));
 const [opening] = examplesOf('embedding.md');
 const modeling = examplesOf('data-modeling.md', 'js|ts');
