@@ -82,6 +82,13 @@ test('a restore names the keys of a lease that ended before the recorder saw it'
   ]);
 });
 
+test('a restore names the keys whose lease is missing from the full backup', async () => {
+  const backup = new TestBackup();
+  backup.cluster.write([{ key: 'orphan', value: '', lease: 1n }]);
+  await backup.once();
+  expect((await backup.restored()).warnings).toEqual([expect.stringContaining('a restore: 1, such as "orphan"')]);
+});
+
 test('an expired lease that the recorder never saw keeps the deadline in its ID', async () => {
   const backup = new TestBackup();
   const { cluster, clock } = backup;

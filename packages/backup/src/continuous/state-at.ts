@@ -95,8 +95,6 @@ export class StateAt {
   /** Returns the keys whose lease has no TTL in the backup. */
   async keysWithUnknownTtl(): Promise<KeyGroup> {
     const unknown = new KeyGroup();
-    // A full backup has the leases of its own keys, but not those of its history.
-    if (this.revision >= this.#files.full.revision && !this.#leases.hasUnknown) return unknown;
     for await (const keys of this.leasedKeys()) {
       for (const { key, lease } of keys) if (this.#leases.ttlOf(lease) === undefined) unknown.add(key);
     }

@@ -32,12 +32,6 @@ export class StateLeases {
     return leases;
   }
 
-  /** Whether a recorded change uses a lease whose TTL is unknown. */
-  get hasUnknown(): boolean {
-    for (const id of this.#atLastUse.keys()) if (this.ttlOf(id) === undefined) return true;
-    return false;
-  }
-
   /** Adds the next record after the full backup. */
   add({ lease, changes, timeMs }: ChangeRecord): void {
     if (lease !== undefined) this.#recorded.set(lease.id, lease.ttl);
