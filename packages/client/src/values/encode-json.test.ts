@@ -1,4 +1,5 @@
 import { runInNewContext } from 'node:vm';
+import { optional } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { encodeJson } from './encode-json.ts';
@@ -117,7 +118,7 @@ test('keeps a field that is named __proto__', () => {
 
 const { rawJSON } = JSON as { readonly rawJSON?: (text: string) => unknown };
 
-test.runIf(rawJSON)('keeps the text of JSON.rawJSON', () => {
+test('keeps the text of JSON.rawJSON', optional('JSON.rawJSON', rawJSON !== undefined), () => {
   expect(encodeJson({ id: { toJSON: () => rawJSON!('12345678901234567890') } })).toBe('{"id":12345678901234567890}');
 });
 
