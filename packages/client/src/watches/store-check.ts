@@ -76,7 +76,7 @@ export class StoreCheck {
 
   /** Fetches the current header by reading the watched range, which the user has permission for. */
   async #readHeader(watch: WatchState, signal: AbortSignal): Promise<ResponseHeader> {
-    const { key, rangeEnd } = watch.createRequest();
+    const { key, rangeEnd } = watch.range;
     const call = { timeoutMs: responseTimeoutMs, signal };
     return (await invoke(this.#caller, range, { key, rangeEnd, limit: 1, keysOnly: true }, call)).header;
   }

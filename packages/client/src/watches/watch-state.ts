@@ -109,6 +109,11 @@ export class WatchState implements Watcher {
     return this.#nextRevision !== 0;
   }
 
+  /** The watched keys. */
+  get range(): Pick<WatchCreateRequest, 'key' | 'rangeEnd'> {
+    return WatchCreateRequest.create(this.#request);
+  }
+
   /** Returns the request that resumes this watch at its current position. */
   createRequest(): WatchCreateRequest {
     debugAssert(this.#partial.length === 0, 'watch resumes with fragments of another stream');
