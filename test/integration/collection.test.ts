@@ -382,7 +382,7 @@ describe('builds', () => {
     expect([await plain.get('0200'), await indexKeyCount(db)]).toEqual([{ email: '0@x', score: 7 }, 0]);
   });
 
-  test('leave no key if the index is dropped meanwhile', async () => {
+  test('leave no key if the index is dropped during the build', async () => {
     const { db, plain } = await setUp(300);
     beforeBatch(db, 2, () => plain.dropIndex('team'));
     const users = new Collection<User>(db, 'users', { indexes: ['team'] });

@@ -55,7 +55,7 @@ describe('the command of kvctl lock', { ...needs('Linux', process.platform === '
     const reader = new Started(lock('input', '--', process.execPath, '-e', script), { 'db-url': 'primary' });
     reader.child.stdin.end('rows');
     expect([await reader.closed, reader.output]).toEqual([0, 'rows primary\n']);
-    // A pipeline would open descriptors of its own in the shell.
+    // A pipeline would open additional descriptors in the shell.
     const listing = 'for fd in 0 1 2 3 4 5 6 7 8 9; do [ ! -e /proc/$$/fd/$fd ] || echo $fd; done';
     const lister = new Started(lock('input', '--', 'sh', '-c', listing));
     expect([await lister.closed, lister.output]).toEqual([0, '0\n1\n2\n']);
