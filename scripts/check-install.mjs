@@ -22,7 +22,7 @@ try {
   writeFileSync(join(cwd, 'package.json'), JSON.stringify({ dependencies: { quorate } }));
   // On Windows, npm is a batch file that needs a shell.
   execSync('npm install --no-audit --no-fund', { cwd, stdio: 'inherit' });
-  const outputs = ['hello\n', "sent a receipt for 30\nMap(1) { 'order/1' => { total: 30 } }\n"];
+  const outputs = ['hello\n', "sent a receipt for 30\n[ '1', { customer: 'ada', total: 30 } ]\n"];
   for (const directory of ['a new', 'an existing']) {
     for (const [i, expected] of outputs.entries()) {
       writeFileSync(join(cwd, 'app.mjs'), readmeProgram(i));
