@@ -6,9 +6,10 @@ import { CorruptionError, StorageError, silentLogger } from '@quorate/base';
 import { NodeDisk } from '@quorate/runtime';
 import type { MemberConfig } from '@quorate/server';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { type DurableOptions, op, open, type Quorate, TestClock, type Tuning } from './index.ts';
+import { type DurableOptions, op, open, type Quorate, type Tuning } from './index.ts';
 import { nodePlatform } from './node-platform.ts';
 import { openOn } from './open.ts';
+import { AcceleratedHost } from './testing/accelerated-host.ts';
 import { sourcePlatform } from './testing/source-thread.ts';
 
 const service = { autoCompaction: false, quotaBackendBytes: 8e9, maxTxnOps: 2, maxRequestBytes: Infinity } as const;
@@ -96,14 +97,11 @@ test('a directory that remembers no retention keeps the history that exceeds the
 
   const warn = vi.fn();
   const hasHistoryAfterOpen = async (given: Tuning): Promise<boolean> => {
-    const clock = new TestClock();
-    await using db = await openOn(
-      { ...nodePlatform, clock },
-      { dataDir, tuning: given, logger: { ...silentLogger, warn } },
-    );
+    const host = new AcceleratedHost();
+    await using db = await host.open({ dataDir, tuning: given, logger: { ...silentLogger, warn } });
     // Each write waits for the compaction that the preceding ticks have proposed.
     for (let i = 0; i < 5; i++) {
-      await clock.advance(200);
+      await host.leap(200);
       await db.text.put('other', '');
     }
     return await db.kv.get('key', { revision }).then(
