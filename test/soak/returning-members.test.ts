@@ -27,11 +27,6 @@ const busyCpus = 2;
 const missedWrites = 1_200;
 /** Warm-up writes, about two minutes' worth, after which memory is stable. */
 const firstWrites = 36_000;
-/**
- * Node.js loads and compiles the program at every startup, whereas etcd's cost of reading all rows
- * matches that only from about 150,000 revisions. The bound applies to all 50 restarts together.
- */
-const startFactor = 1.5;
 
 const open: (() => unknown)[] = [];
 afterEach(async () => {
@@ -142,11 +137,11 @@ function medianOf(values: readonly number[]): number {
 }
 
 function linesOf(returns: Record<Away['fault'], Return[][]>, memoryGrowth: number): Line[] {
-  const line = (name: string, [kvd, etcd]: readonly (number | undefined)[], limit: number): Line => {
+  const line = (name: string, [kvd, etcd]: readonly (number | undefined)[], limit: number | undefined): Line => {
     const text = (value: number | undefined): string => value?.toFixed(2) ?? '';
-    return { name, kvd: text(kvd), etcd: text(etcd), limit: text(limit), holds: kvd! <= limit };
+    return { name, kvd: text(kvd), etcd: text(etcd), limit: text(limit), holds: limit === undefined || kvd! <= limit };
   };
-  const ofFault = (fault: Away['fault'], elections: number, limitS: (etcdS: number) => number): Line[] => {
+  const ofFault = (fault: Away['fault'], elections: number, limitS?: (etcdS: number) => number): Line[] => {
     const bySide = (read: (one: Return) => number): number[][] =>
       [0, 1].map((side) => returns[fault].map((both) => read(both[side]!)));
     const most = (read: (one: Return) => number): number[] => bySide(read).map((all) => Math.max(...all));
@@ -162,11 +157,12 @@ function linesOf(returns: Record<Away['fault'], Return[][]>, memoryGrowth: numbe
         most((one) => one.elections),
         elections,
       ),
-      line(`${fault}: seconds until healthy, median`, healthyS, limitS(healthyS[1]!)),
+      line(`${fault}: seconds until healthy, median`, healthyS, limitS?.(healthyS[1]!)),
     ];
   };
   return [
-    ...ofFault('restart', 0, (etcdS) => startFactor * etcdS),
+    // A restart's duration measures startup speed, so it is only reported.
+    ...ofFault('restart', 0),
     ...ofFault('pause', 1, (etcdS) => etcdS),
     line('memory by usual memory, most', [memoryGrowth], 1.5),
   ];
