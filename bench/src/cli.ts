@@ -12,7 +12,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['load', { summary: 'throughput and latency of puts, reads and transactions (default)' }],
   ['callers', { summary: 'puts, gets, locks and jobs from Node.js, compared with etcd and Redis' }],
   ['one-member', { summary: 'gets, puts and lists of one embedded member, compared with node:sqlite and lmdb' }],
-  ['collection', { summary: 'finds, pages and inserts of a collection, compared with node:sqlite' }],
+  ['sweep', { summary: 'embedded calls, recipes, kvctl and the gateway, compared with SQLite, Redis and etcd' }],
   ['go-client', { summary: "puts, gets, transactions and watches from etcd's Go client, compared with etcd" }],
   ['reads', { summary: 'reads of three embedded replicas, compared with Redis, and the cost of local reads' }],
   ['busy', { summary: 'latency inside busy applications, with and without `thread`, compared with Redis' }],
@@ -28,16 +28,13 @@ const benchmarks = new Map<string, Benchmark>([
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
   ['pauses', { summary: "put latency during compaction, defragmentation, backups and a follower's catch-up" }],
   ['restarts', { summary: 'write outage and recovery time when a member is killed' }],
-  ['compare', { summary: 'kvd or the embedded library of this checkout, compared with another build' }],
+  ['compare', { summary: 'kvd of this checkout, compared with another build' }],
   ['profile', { summary: 'CPU profile of the main thread, by package' }],
   ['all', { summary: 'measures every published figure, and writes the tables in the documentation' }],
   ['page', { summary: 'regenerates those tables from the saved results', module: 'all/write-page' }],
 ]);
 
-const shortcuts = new Map([
-  ['compare-embedded', 'compare --kind plain --callers 1,100,1000 --seconds 3 --rounds 6'],
-  ['idle', 'steady-memory --idle --warm-up 90 --seconds 30 --only node,embedded,thread'],
-]);
+const shortcuts = new Map([['idle', 'steady-memory --idle --warm-up 90 --seconds 30 --only node,embedded,thread']]);
 
 const expansion = shortcuts.get(process.argv[2] ?? '');
 if (expansion !== undefined) process.argv.splice(2, 1, ...expansion.split(' '));

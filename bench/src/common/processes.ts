@@ -1,4 +1,4 @@
-/** Stops child processes, and reads the memory and disk space that a process uses. */
+/** Finds and stops child processes, and reads the memory and disk space that a process uses. */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
@@ -29,6 +29,21 @@ export async function killAll(children: readonly ChildProcess[]): Promise<void> 
       await exited;
     }),
   );
+}
+
+/** Returns the running children of a process. */
+export function childrenOf(parent: number): number[] {
+  const pids = readdirSync('/proc').map(Number).filter(Number.isInteger);
+  return pids.filter((pid) => {
+    try {
+      const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+      const [state, parentPid] = stat.slice(stat.lastIndexOf(') ') + 2).split(' ');
+      return state !== 'Z' && Number(parentPid) === parent;
+    } catch {
+      // It has exited since the directory was listed.
+      return false;
+    }
+  });
 }
 
 export function memoryOf(pid: number): Memory {

@@ -4,8 +4,8 @@ import { markdownTable, median, medianInterval } from '../common/report.ts';
 
 type Field = 'perSecond' | 'cpuMicrosPerOperation' | 'p50Ms' | 'p99Ms' | 'residentBytes' | 'failures';
 
-/** One round of one build. Embedded members report only the rate and the CPU time. */
-export type Result = Readonly<Partial<Record<Field, number>>>;
+/** One round of one build. */
+export type Result = Readonly<Record<Field, number>>;
 
 export interface Comparison {
   readonly load: { operation: string; callers: number; valueBytes: number; over?: string };
@@ -24,21 +24,20 @@ const columns = [
 ] as const;
 
 export function formatComparisons(builds: readonly string[], comparisons: readonly Comparison[]): string {
-  const shown = columns.filter(({ field }) => comparisons.every(({ results }) => field in results[0]![0]!));
   const lines = comparisons.flatMap(({ load, results }) =>
     results.map((rounds, build) => [
       load.over === undefined ? load.operation : `${load.operation} (${load.over})`,
       ...[count(load.callers), `${load.valueBytes} B`, builds[build]!],
-      ...shown.map(({ field, format, hasRatio }) => {
-        const values = rounds.map((result) => result[field]!);
+      ...columns.map(({ field, format, hasRatio }) => {
+        const values = rounds.map((result) => result[field]);
         if (!hasRatio || build === 0) return format(median(values));
         // The host's speed differs between rounds, so only results of the same round are compared.
-        const ratios = values.map((value, round) => value / results[0]![round]![field]!);
+        const ratios = values.map((value, round) => value / results[0]![round]![field]);
         const interval = medianInterval(ratios)?.map(times).join(' to ');
         const spread = interval ? `95% interval ${interval}` : `by round ${ratios.map(decimal).join(' ')}`;
         return `${format(median(values))} (${times(median(ratios))}, ${spread})`;
       }),
     ]),
   );
-  return markdownTable(['operation', 'callers', 'value', 'build', ...shown.map(({ title }) => title)], lines);
+  return markdownTable(['operation', 'callers', 'value', 'build', ...columns.map(({ title }) => title)], lines);
 }

@@ -1,5 +1,5 @@
 /**
- * Child process of `one-member` and `compare`. It opens one store, and runs closed-loop
+ * Child process of `one-member`. It opens one store, and runs closed-loop
  * callers on random keys for each turn that its parent requests.
  */
 import { existsSync } from 'node:fs';

@@ -20,10 +20,10 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { choose, millisOf, positiveInteger } from '../common/choose.ts';
 import { resultsDirectory, root, writeResults } from '../common/results.ts';
+import { loadSqlite } from '../common/sqlite.ts';
 import { Caller } from './caller.ts';
 import { operationNames, warmUpCallers } from './operations.ts';
 import { cachedKeyCount, formatOneMember, type Load, type OneMemberRow, type StoreName, stores } from './report.ts';
-import { loadSqlite } from './stores.ts';
 
 const { values } = parseArgs({
   options: {

@@ -1,8 +1,8 @@
-/** Opens the in-process stores that the `one-member` and `compare` benchmarks call. */
+/** Opens the in-process stores that the `one-member` benchmark calls. */
 import { mkdirSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { loadSqlite } from '../common/sqlite.ts';
 
 export type StoreOptions =
   | MemberOptions
@@ -38,36 +38,12 @@ export interface Store {
   };
 }
 
-/** The part of `node:sqlite` that is used here. The type declarations of Node.js 20 lack it. */
-export interface SqliteModule {
-  readonly DatabaseSync: new (
-    path: string,
-  ) => {
-    exec(sql: string): void;
-    close(): void;
-    prepare(sql: string): {
-      get(...values: string[]): { readonly key: string; readonly value: string } | undefined;
-      all(...values: string[]): { readonly key: string; readonly value: string }[];
-      run(...values: (string | number)[]): unknown;
-    };
-  };
-}
-
 export async function openStore(options: StoreOptions): Promise<Store> {
   if (options.store === 'quorate') return openMember(options);
   mkdirSync(options.dataDir, { recursive: true });
   return options.store === 'lmdb'
     ? openLmdb(options.dataDir)
     : openSqlite(options.dataDir, options.store === 'tuned-sqlite');
-}
-
-/** Throws if this version of Node.js has no `node:sqlite`. */
-export function loadSqlite(): SqliteModule {
-  try {
-    return createRequire(import.meta.url)('node:sqlite') as SqliteModule;
-  } catch (error) {
-    throw new Error('the comparison with node:sqlite needs Node.js 22.13 or later', { cause: error });
-  }
 }
 
 async function openMember(options: MemberOptions): Promise<Store> {

@@ -2,7 +2,7 @@
  * The process of the load `open`: opens a store, puts, gets and closes, and prints its resource usage.
  * It imports nothing else, because loading code is what is measured.
  */
-import type { SqliteModule } from '../one-member/stores.ts';
+import type { SqliteModule } from '../common/sqlite.ts';
 
 export type OpenStore = 'none' | 'sqlite' | 'lmdb' | 'default' | 'thread';
 

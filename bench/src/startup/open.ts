@@ -6,7 +6,7 @@ import { pathToFileURL } from 'node:url';
 import { megabytes, millis, times } from '../common/format.ts';
 import { markdownTable, medians } from '../common/report.ts';
 import { root } from '../common/results.ts';
-import { loadSqlite } from '../one-member/stores.ts';
+import { loadSqlite } from '../common/sqlite.ts';
 import type { OpenStore } from './open-process.ts';
 import type { Startup, StartupReport, StartupSettings } from './startup.ts';
 
