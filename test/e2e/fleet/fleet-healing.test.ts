@@ -10,6 +10,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  writeFileSync,
   writeSync,
 } from 'node:fs';
 import { createServer } from 'node:net';
@@ -22,6 +23,7 @@ import { eventually, Fleet, type ReplicaOptions, silent } from '../../support/fl
 import { forceNewCluster } from '../../support/fleet/force-new-cluster.ts';
 import { freePorts } from '../../support/ports.ts';
 import { kvctlProgram, kvdProgram } from '../../support/servers/kvd-process.ts';
+import { recoveryCommands } from '../../support/storage/recovery-commands.ts';
 
 const marker = 'MARKER'.repeat(20);
 
@@ -290,6 +292,28 @@ test('a voter that cannot rebuild its store changes nothing until a quorum runs 
 
   const [healed] = await startAll(fleet, [0, 1]);
   expect(await healed!.text.get('k')).toBe(marker);
+});
+
+test('two voters with unreadable stores replay no WAL, and keep every write once the manual replays one', async () => {
+  const fleet = await fleetOf(3);
+  const [db] = await startAll(fleet, [0, 1, 2]);
+  await fleet.stop(2);
+  await db!.text.put('order', 'paid');
+  await Promise.all([fleet.stop(0), fleet.stop(1)]);
+  // Without lmdb's meta pages, a store cannot show how far its WAL must reach.
+  for (const i of [0, 1]) writeFileSync(join(fleet.dataDir(i), 'db'), Buffer.alloc(8_192), { flag: 'r+' });
+
+  const stop = new AbortController();
+  const { logger, logged } = recordingLogger();
+  const opening = fleet.openHandle(0, { logger, signal: stop.signal });
+  await logged('the data of this replica must not serve');
+  stop.abort(new Error('still waiting'));
+  await expect(opening).rejects.toThrow('still waiting');
+  expect(existsSync(join(fleet.dataDir(0), 'db.damaged'))).toBe(false);
+
+  await promisify(exec)(recoveryCommands('Replay the WAL', fleet.dataDir(0)).script);
+  const healed = await startAll(fleet, [0, 1, 2]);
+  expect(await Promise.all(healed.map((one) => one.text.get('order')))).toEqual(Array(3).fill('paid'));
 });
 
 test('a volume from before one member grew to three does not serve alone', async () => {

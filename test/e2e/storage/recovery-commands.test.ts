@@ -9,6 +9,7 @@ import { open, type Quorate } from 'quorate';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { runCommand } from '../../support/cli/kvctl.ts';
 import { silent } from '../../support/fleet/fleet.ts';
+import { root } from '../../support/root.ts';
 import { recoveryCommands } from '../../support/storage/recovery-commands.ts';
 
 type Layout = 'a symbolic link' | 'a mount point';
@@ -56,6 +57,21 @@ test('Restore a backup keeps the path and the owner of a separate WAL directory'
   expect(await run(`mkdir wal.old && mv wal/* wal.old\n${script}`)).toMatchObject({ code: 0 });
   const wal = join(home, 'wal');
   expect(fs.readdirSync(wal).map((name) => fs.statSync(join(wal, name)).uid)).toEqual([ownerId]);
+});
+
+test('Reset the root password opens a member that has a separate WAL directory', async () => {
+  const { home, real, run } = await prepare('a symbolic link');
+  const section = fs.readFileSync(join(root, 'docs', 'recovery.md'), 'utf8').split('## Reset the root password')[1]!;
+  const [, link, unlink] = /run `(.+?)` before the script, and `(.+?)` after it/.exec(
+    section.replaceAll('DIR', 'data'),
+  )!;
+  await run('mv data/wal .');
+  await expect(valueIn(real)).rejects.toThrow('no write-ahead log');
+
+  expect(await run(link!.replace('WAL', join(home, 'wal')))).toMatchObject({ code: 0 });
+  await withStore(real, (db) => db.text.put('key', 'written through the link'));
+  expect(await run(`${unlink} && mv wal data`)).toMatchObject({ code: 0 });
+  expect(await valueIn(real)).toBe('written through the link');
 });
 
 for (const layout of ['a symbolic link', 'a mount point'] as const) {
