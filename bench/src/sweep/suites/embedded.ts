@@ -101,7 +101,11 @@ type Get = (store: Store, key: string) => unknown;
 function hotGet(call: string, among: number, get: Get): RepeatedRow<Loaded> {
   return {
     name: `${call}, ${count(among)} hot keys`,
-    setUp: ({ store, data }) => Promise.all(data.keys.slice(0, among).map((key) => get(store, key))),
+    // After a suspension, a read cache keeps nothing until it has renewed its lease, so one pass would leave misses.
+    async setUp({ store, data }) {
+      for (let at = 0; at < 3 * among; at += 100)
+        await Promise.all(listOf(100, (i) => get(store, data.keys[(at + i) % among]!)));
+    },
     call: ({ store, data }) => get(store, data.key(among)),
     check: checkFound,
   };
