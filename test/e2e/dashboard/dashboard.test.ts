@@ -6,20 +6,19 @@ import { once } from 'node:events';
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
 import { Deferred } from '@quorate/base';
-import { needs } from '@quorate/base/testing';
 import type { Browser, Locator, Page } from 'playwright-core';
-import { Client, op } from 'quorate/client';
+import { type Client, op } from 'quorate/client';
 import { type ActiveJob, JobCanceledError, Queue } from 'quorate/queue';
 import { type Run, schedule } from 'quorate/scheduler';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { chromiumProgram, DashboardPage, openBrowser } from '../../support/dashboard/dashboard-browser.ts';
+import { chromiumProgram, DashboardPage } from '../../support/dashboard/dashboard-browser.ts';
 import { addDeadJobs, fillForDashboard, longLine, markup } from '../../support/dashboard/dashboard-data.ts';
+import { DashboardFixture, needsChromium, pollOptions } from '../../support/dashboard/dashboard-fixture.ts';
 import { freePorts } from '../../support/ports.ts';
 import { TestCa } from '../../support/security/certificates.ts';
 import { enableUsers } from '../../support/security/users.ts';
 import { KvdCluster } from '../../support/servers/kvd-process.ts';
 
-const needsChromium = { ...needs('chromium', chromiumProgram !== undefined), timeout: 300_000 };
 /** The title of each view, and a text that appears once it has loaded its data. */
 const views: Readonly<Record<string, string>> = {
   Cluster: 'Storage on m1',
@@ -34,9 +33,7 @@ const views: Readonly<Record<string, string>> = {
   'Users and roles': 'Authentication is',
 };
 
-/** A generous timeout for polling assertions on busy hosts. */
-const pollOptions = { timeout: 30_000 };
-
+const fixture = new DashboardFixture();
 let cluster: KvdCluster;
 let data: { close: () => Promise<void> };
 let browser: Browser;
@@ -44,16 +41,12 @@ let client: Client;
 
 beforeAll(async () => {
   if (chromiumProgram === undefined) return;
-  [cluster, browser] = await Promise.all([KvdCluster.start(3), openBrowser()]);
+  ({ cluster, client } = await fixture.start(3));
+  browser = await fixture.browser();
   data = await fillForDashboard(cluster.endpoints);
-  client = new Client({ endpoints: [...cluster.endpoints] });
 });
 
-afterAll(async () => {
-  client?.close();
-  await data?.close();
-  await Promise.all([browser?.close(), cluster?.close()]);
-});
+afterAll(() => data?.close());
 
 async function visitAll(dashboard: DashboardPage, look: (title: string) => Promise<void>): Promise<void> {
   for (const [title, text] of Object.entries(views)) {
