@@ -16,8 +16,8 @@ const { librariesInside } = await import(join(root, 'scripts', 'libraries.mjs'))
 const manifests: Record<string, Manifest> = JSON.parse(read('package-lock.json')).packages;
 const published = manifests['']!;
 const installed = Object.keys({ ...published.dependencies, ...published.optionalDependencies });
-/** The dashboard bundles preact. */
-const shipped: string[] = [...librariesInside, ...installed, 'preact'];
+/** The dashboard bundles diff and preact. */
+const shipped: string[] = [...librariesInside, ...installed, 'diff', 'preact'];
 const versionIn = (manifest: Manifest, name: string): string | undefined =>
   manifest.dependencies?.[name] ?? manifest.optionalDependencies?.[name] ?? manifest.devDependencies?.[name];
 

@@ -66,6 +66,14 @@ test('diffs lines and collapses unchanged regions', () => {
   expect(diff('a\nb', 'b\nc').map(({ kind, text }) => `${kind} ${text}`)).toEqual(['removed a', 'same b', 'added c']);
 });
 
+test('finds two changes that are far apart, and replaces an unrelated long value', () => {
+  const lines = Array.from({ length: 2_100 }, (_, i) => `line ${i}`);
+  const changed = (after: string[]): number =>
+    diff(lines.join('\n'), after.join('\n')).filter(({ kind }) => kind !== 'same').length;
+  expect(changed(['first', ...lines.slice(1, -1), 'last'])).toBe(4);
+  expect(changed(lines.map((line) => `other ${line}`))).toBe(4_200);
+});
+
 test('formats sizes, latencies and durations compactly', () => {
   expect([size(0), size(1_536), size(150 * 2 ** 20)]).toEqual(['0 B', '1.5 KiB', '150 MiB']);
   expect([time(0.0000052), time(0.0123), time(2)]).toEqual(['5 µs', '12.3 ms', '2 s']);
