@@ -2,6 +2,7 @@
  * Layout components: sections, statistics, tags, and tables that become lists on narrow screens.
  */
 import type { ComponentChildren, VNode } from 'preact';
+import { clock } from '../text/format.ts';
 import type { RequestState } from './hooks.ts';
 
 interface SectionProps {
@@ -102,7 +103,7 @@ export function Tag({ kind = 'plain', children }: TagProps): VNode {
   );
 }
 
-/** Renders the result of a request, or its loading or error state. */
+/** Renders the result of a request, or its loading or error state. A stale result stays, marked with its time. */
 export function Loaded<T>({
   of,
   children,
@@ -110,16 +111,18 @@ export function Loaded<T>({
   readonly of: RequestState<T>;
   readonly children: (value: T) => ComponentChildren;
 }): ComponentChildren {
-  const { value, error, reload } = of;
-  if (error !== undefined) {
-    return (
-      <p class="failure" role="alert">
-        Loading failed: {error.message}.{' '}
-        <button type="button" onClick={reload}>
-          Try again
-        </button>
-      </p>
-    );
-  }
-  return value === undefined ? <p class="empty">Loading…</p> : children(value);
+  const { value, readAt, error, reload } = of;
+  return (
+    <>
+      {error !== undefined && (
+        <p class="failure" role="alert">
+          Loading failed: {error.message}. {readAt !== undefined && `The data below is from ${clock(readAt)}. `}
+          <button type="button" onClick={reload}>
+            Try again
+          </button>
+        </p>
+      )}
+      {value === undefined ? error === undefined && <p class="empty">Loading…</p> : children(value)}
+    </>
+  );
 }

@@ -34,6 +34,7 @@ export const retentionMs: number = 15 * 60 * 1_000;
 
 let live: Live = { latest: undefined, outage: undefined, points: [], leaders: [], stamps: [] };
 const listeners = new Set<() => void>();
+const refreshListeners = new Set<() => void>();
 let timer: ReturnType<typeof setTimeout> | undefined;
 let isPolling = false;
 let stampsReadMs = Number.NEGATIVE_INFINITY;
@@ -55,10 +56,30 @@ export function startPolling(): void {
   void refresh();
 }
 
-/** Polls immediately instead of waiting for the timer. */
+/** Checks whether polling is suspended. A {@link refresh} follows when it resumes. */
+export function isPaused(): boolean {
+  return document.hidden || session().isLoginRequired;
+}
+
+/** Calls `listener` at each {@link refresh}. Returns a function that unsubscribes it. */
+export function onRefresh(listener: () => void): () => void {
+  refreshListeners.add(listener);
+  return () => refreshListeners.delete(listener);
+}
+
+/**
+ * Reads everything on the page again immediately. Call it after each action, also after one that
+ * failed, because a failure often means that the page was out of date.
+ */
 export async function refresh(): Promise<void> {
+  if (isPaused()) return;
+  for (const listener of refreshListeners) listener();
+  await pollStatus();
+}
+
+async function pollStatus(): Promise<void> {
   clearTimeout(timer);
-  if (document.hidden || isPolling || session().isLoginRequired) return;
+  if (isPaused() || isPolling) return;
   isPolling = true;
   try {
     update(...(await Promise.all([poll(), readStamps()])));
@@ -68,7 +89,7 @@ export async function refresh(): Promise<void> {
     live = { ...live, outage: { since: live.outage?.since ?? new Date(), reason, isRejected } };
   }
   isPolling = false;
-  timer = setTimeout(() => void refresh(), everyMs);
+  timer = setTimeout(() => void pollStatus(), everyMs);
   for (const listener of listeners) listener();
 }
 

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import { call } from '../api/gateway.ts';
 import { numberOf } from '../api/messages.ts';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { type Column, Loaded, Section, Stat, Table, Tag } from '../components/layout.tsx';
 import { Text } from '../components/text.tsx';
 import { count, span } from '../text/format.ts';
@@ -33,8 +33,7 @@ interface FleetStatus {
 }
 
 export function FleetSection(): VNode {
-  const status = useRequest((signal) => call<FleetStatus>('cluster/fleet/status', {}, { signal }), []);
-  usePolling(2_000, status);
+  const status = useLiveRequest((signal) => call<FleetStatus>('cluster/fleet/status', {}, { signal }), []);
   return (
     <Section title="Fleet">
       <Loaded of={status}>{(loaded) => <Fleet status={loaded} />}</Loaded>

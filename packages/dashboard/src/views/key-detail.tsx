@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest, useRequest } from '../components/hooks.ts';
 import { Loaded } from '../components/layout.tsx';
 import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
 import { Key } from '../components/text.tsx';
@@ -25,8 +25,6 @@ interface DetailProps {
   /** The URL of the key list. */
   readonly back: string;
 }
-
-const ttlRefreshMs = 2_000;
 
 export function KeyDetail({ name, at, back }: DetailProps): VNode {
   const isNow = at === '';
@@ -124,8 +122,7 @@ function Present({ version }: { readonly version: Version }): VNode {
 }
 
 function KeyLease({ id }: { readonly id: string }): VNode {
-  const request = useRequest((signal) => remainingTtl(id, signal), [id]);
-  usePolling(ttlRefreshMs, request);
+  const request = useLiveRequest((signal) => remainingTtl(id, signal), [id]);
   const ttl = request.value;
   return (
     <>

@@ -3,10 +3,10 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { isDenied, rangeReader } from '../api/gateway.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
-import { useRequest, useSession } from '../components/hooks.ts';
+import { useLiveRequest, useRequest, useSession } from '../components/hooks.ts';
 import { Loaded } from '../components/layout.tsx';
 import { Key, Text } from '../components/text.tsx';
-import { type Child, type Children, childrenOf, firstChildrenOf } from '../keys/children.ts';
+import { type Child, firstChildrenOf } from '../keys/children.ts';
 import { countPrefix, deletePrefix, writeKey } from '../keys/version.ts';
 import type { Query } from '../route.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
@@ -17,7 +17,7 @@ import { KeySearch } from './key-search.tsx';
 import { filterOf, type KeyFilter, keysUrl, revisionOf } from './key-url.ts';
 import { ownRanges } from './permissions.ts';
 
-const listedMax = 200;
+const pageSize = 200;
 
 export function KeysView({ query }: { readonly query: Query }): VNode {
   const { key } = query;
@@ -39,40 +39,27 @@ interface ListingProps extends KeyFilter {
 }
 
 function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
-  const [more, setMore] = useState<Children>();
+  const [limit, setLimit] = useState(pageSize);
   const revision = revisionOf(at);
-  const first = useRequest(
-    (signal) => firstChildrenOf({ prefix, separator, revision }, listedMax, rangeReader(signal)),
+  const first = useLiveRequest(
+    (signal) => firstChildrenOf({ prefix, separator, revision }, limit, rangeReader(signal)),
     [],
   );
-  const total = useRequest((signal) => countPrefix(prefix, revision, signal), []);
-  const reload = (): void => {
-    setMore(undefined);
-    first.reload();
-    total.reload();
-  };
+  const total = useLiveRequest((signal) => countPrefix(prefix, revision, signal), []);
   if (isDenied(first.error)) return <Allowed separator={separator} />;
   return (
     <section class="listing" aria-label="Keys">
       <Path {...{ prefix, separator, at }} />
       <p class="summary">
         <span role="status">{total.value !== undefined && counted(total.value, 'key')}</span>
-        <span class="actions">
-          <button type="button" class="small" onClick={reload}>
-            Reload
-          </button>
-          {at === '' && <ActionButton action={creation(prefix)} onDone={reload} isSmall />}
-        </span>
+        <span class="actions">{at === '' && <ActionButton action={creation(prefix)} isSmall />}</span>
       </p>
       <Loaded of={first}>
-        {(children) => {
-          const list = [...children.list, ...(more?.list ?? [])];
-          const next = more === undefined ? children.next : more.next;
+        {({ list, next }) => {
           const base = baseOf(prefix, separator);
-          const extend = async (): Promise<void> => {
-            const filter = { prefix: children.prefix, separator, revision, from: next };
-            const part = await childrenOf(filter, listedMax, rangeReader());
-            setMore((old) => ({ ...part, list: [...(old?.list ?? []), ...part.list] }));
+          const showMore = (): void => {
+            setLimit(list.length + pageSize);
+            first.reload();
           };
           return (
             <>
@@ -87,7 +74,7 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
                 ))}
               </ul>
               {next !== undefined && (
-                <button type="button" onClick={() => void extend()}>
+                <button type="button" onClick={showMore}>
                   Show more
                 </button>
               )}
@@ -102,7 +89,6 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
             onDone={() => {
               // The selected key may have been deleted.
               location.hash = keysUrl({ prefix, separator, at });
-              reload();
             }}
             isSmall
           />

@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
 import { ActionButton } from '../components/action.tsx';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { Loaded, Table, Tag } from '../components/layout.tsx';
 import { Key } from '../components/text.tsx';
 import { type Lease, leaseIds, readLeases } from '../keys/leases.ts';
@@ -20,15 +20,15 @@ interface LeasesProps {
 
 export function LeasesView({ selected }: LeasesProps): VNode {
   const [from, setFrom] = useState(0);
-  const found = useRequest(
+  const found = useLiveRequest(
     async (signal) => {
       const all = await leaseIds(signal);
       const ids = all.toSorted((a, b) => Number(b === selected) - Number(a === selected));
       return { total: ids.length, leases: await readLeases(ids.slice(from, from + pageSize), signal) };
     },
     [from, selected],
+    5_000,
   );
-  usePolling(5_000, found);
   return (
     <>
       <p class="lead">
@@ -57,7 +57,7 @@ export function LeasesView({ selected }: LeasesProps): VNode {
                 { title: 'Keys', cell: (lease) => <Keys lease={lease} /> },
                 {
                   title: 'Actions',
-                  cell: (lease) => <ActionButton action={revocation(lease)} onDone={found.reload} isSmall />,
+                  cell: (lease) => <ActionButton action={revocation(lease)} isSmall />,
                 },
               ]}
             />

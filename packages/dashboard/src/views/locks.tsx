@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { call } from '../api/gateway.ts';
 import { idText, type RangeResponse } from '../api/messages.ts';
 import { ActionButton } from '../components/action.tsx';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { Loaded, Tag } from '../components/layout.tsx';
 import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
 import { Key } from '../components/text.tsx';
@@ -33,8 +33,7 @@ interface Found {
 }
 
 export function LocksView(): VNode {
-  const found = useRequest(find, []);
-  usePolling(everyMs, found);
+  const found = useLiveRequest(find, [], everyMs);
   return (
     <>
       <p class="lead">
@@ -46,7 +45,7 @@ export function LocksView(): VNode {
           <>
             {queues.length === 0 && <p class="empty">There are no held locks or active elections.</p>}
             {queues.map((queue) => (
-              <QueueSection key={queue.name} queue={queue} onDone={found.reload} />
+              <QueueSection key={queue.name} queue={queue} />
             ))}
             {queues.some(hasUnnamedContender) && (
               <p class="muted">To identify an unnamed client, search your application logs for its lease ID.</p>
@@ -77,7 +76,7 @@ function hasUnnamedContender({ contenders }: WaitQueue): boolean {
   return contenders.some(({ version }) => version.value === '');
 }
 
-function QueueSection({ queue, onDone }: { readonly queue: WaitQueue; readonly onDone: () => void }): VNode {
+function QueueSection({ queue }: { readonly queue: WaitQueue }): VNode {
   const { name, contenders } = queue;
   const isElectionQueue = isElection(queue);
   return (
@@ -94,7 +93,7 @@ function QueueSection({ queue, onDone }: { readonly queue: WaitQueue; readonly o
       <ol class="contenders">
         {contenders.map((contender, i) => (
           <li key={contender.version.key}>
-            <ContenderDetails contender={contender} position={i} isElectionQueue={isElectionQueue} onDone={onDone} />
+            <ContenderDetails contender={contender} position={i} isElectionQueue={isElectionQueue} />
           </li>
         ))}
       </ol>
@@ -108,10 +107,9 @@ interface ContenderProps {
   readonly position: number;
   /** True for an election, false for a lock. */
   readonly isElectionQueue: boolean;
-  readonly onDone: () => void;
 }
 
-function ContenderDetails({ contender, position, isElectionQueue, onDone }: ContenderProps): VNode {
+function ContenderDetails({ contender, position, isElectionQueue }: ContenderProps): VNode {
   const { version, lease, others, sharesLease } = contender;
   const state = isElectionQueue ? 'leader' : 'holder';
   return (
@@ -140,8 +138,8 @@ function ContenderDetails({ contender, position, isElectionQueue, onDone }: Cont
           </a>
         </div>
       </div>
-      {sharesLease && <ActionButton action={eviction(version)} onDone={onDone} isSmall />}
-      {lease !== undefined && <ActionButton action={revocation(lease)} onDone={onDone} isSmall />}
+      {sharesLease && <ActionButton action={eviction(version)} isSmall />}
+      {lease !== undefined && <ActionButton action={revocation(lease)} isSmall />}
     </>
   );
 }

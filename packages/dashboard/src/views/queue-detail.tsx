@@ -2,7 +2,7 @@
 import type { OldestJob, RunOutcome } from '@quorate/recipes/browser';
 import type { VNode } from 'preact';
 import { ActionButton } from '../components/action.tsx';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { Loaded, Section, Stat, Tag } from '../components/layout.tsx';
 import { Key, Text } from '../components/text.tsx';
 import { type QueueLocation, type QueueSummary, readJob, readSummary } from '../keys/queues.ts';
@@ -18,8 +18,7 @@ interface QueueProps {
 }
 
 export function QueueDetail({ queue, back }: QueueProps & { readonly back: string }): VNode {
-  const request = useRequest((signal) => readSummary(queue, signal), []);
-  usePolling(3_000, request);
+  const request = useLiveRequest((signal) => readSummary(queue, signal), []);
   return (
     <>
       <p>
@@ -41,12 +40,11 @@ export function QueueDetail({ queue, back }: QueueProps & { readonly back: strin
           <ActionButton
             key={String(request.value.isPaused)}
             action={(request.value.isPaused ? resumption : pause)(queue)}
-            onDone={request.reload}
             isSmall
           />
         )}
         {request.value !== undefined && queue.scheduleName !== undefined && (
-          <ScheduleButton summary={request.value} onRun={request.reload} back={back} />
+          <ScheduleButton summary={request.value} back={back} />
         )}
       </div>
       <Loaded of={request}>
@@ -59,7 +57,7 @@ export function QueueDetail({ queue, back }: QueueProps & { readonly back: strin
               </Section>
             )}
             {summary.oldest !== undefined && <OldestWaiting queue={queue} oldest={summary.oldest} />}
-            <Jobs summary={summary} onChange={request.reload} />
+            <Jobs summary={summary} />
           </>
         )}
       </Loaded>
@@ -69,13 +67,12 @@ export function QueueDetail({ queue, back }: QueueProps & { readonly back: strin
 
 interface ScheduleButtonProps {
   readonly summary: QueueSummary;
-  readonly onRun: () => void;
   readonly back: string;
 }
 
 /** A run needs a live process, and a removal needs that there is none. */
-function ScheduleButton({ summary: { queue, workers }, onRun, back }: ScheduleButtonProps): VNode {
-  if (workers > 0) return <ActionButton key="run" action={runNow(queue)} onDone={onRun} isSmall />;
+function ScheduleButton({ summary: { queue, workers }, back }: ScheduleButtonProps): VNode {
+  if (workers > 0) return <ActionButton key="run" action={runNow(queue)} isSmall />;
   return <ActionButton key="remove" action={scheduleRemoval(queue)} onDone={() => location.assign(back)} isSmall />;
 }
 
@@ -108,7 +105,7 @@ function Counts({ summary: { queue, counts, workers, oldest } }: { readonly summ
 }
 
 function OldestWaiting({ queue, oldest }: QueueProps & { readonly oldest: OldestJob }): VNode {
-  const request = useRequest(
+  const request = useLiveRequest(
     async (signal) => ({ job: await readJob(queue, oldest.id, signal) }),
     [oldest.id, oldest.readyAtMs],
   );

@@ -1,7 +1,7 @@
 /** Queues without workers, failing schedules and dead jobs, for the first page. Shows nothing if there are none. */
 import type { ComponentChildren, VNode } from 'preact';
 import { isDenied } from '../api/gateway.ts';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { Text } from '../components/text.tsx';
 import { checkedQueuesMax, readQueueFailures } from '../keys/queue-failures.ts';
 import type { QueueLocation } from '../keys/queues.ts';
@@ -11,8 +11,7 @@ import { queuesUrl, queueUrl } from './queue-url.ts';
 const listedMax = 5;
 
 export function QueueFailures(): VNode | null {
-  const request = useRequest(readQueueFailures, []);
-  usePolling(15_000, request);
+  const request = useLiveRequest(readQueueFailures, [], 15_000);
   const { value, error } = request;
   if (error !== undefined && !isDenied(error))
     return <p class="muted">Queues and schedules could not be checked: {error.message}.</p>;

@@ -1,9 +1,9 @@
 /** The jobs of a queue in one state, with their data, results and last errors. */
 import { type JobError, type JobErrorCause, jobStates } from '@quorate/recipes/browser';
 import type { ComponentChildren, VNode } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import { ActionButton } from '../components/action.tsx';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { Loaded, Section } from '../components/layout.tsx';
 import { Pager, usePager } from '../components/pager.tsx';
 import { LongText, Text } from '../components/text.tsx';
@@ -18,6 +18,7 @@ import {
   readJobs,
   readProgress,
 } from '../keys/queues.ts';
+import type { ByteString } from '../text/bytes.ts';
 import { clock, count, counted, elapsed } from '../text/format.ts';
 import { indented } from '../text/json.ts';
 import { keyUrl } from './key-url.ts';
@@ -35,10 +36,9 @@ const titles: Readonly<Record<ListedState, string>> = {
 
 interface JobsProps {
   readonly summary: QueueSummary;
-  readonly onChange: () => void;
 }
 
-export function Jobs({ summary, onChange }: JobsProps): VNode {
+export function Jobs({ summary }: JobsProps): VNode {
   const [state, setState] = useState(() => initialState(summary));
   const isLatestFirst = state === 'dead' && summary.counts.dead <= sortedDeadJobsMax;
   const hasHistory = summary.counts.completed > 0 || state === 'completed';
@@ -52,13 +52,7 @@ export function Jobs({ summary, onChange }: JobsProps): VNode {
           </button>
         ))}
       </fieldset>
-      <JobList
-        key={`${state} ${isLatestFirst}`}
-        state={state}
-        isLatestFirst={isLatestFirst}
-        summary={summary}
-        onChange={onChange}
-      />
+      <JobList key={`${state} ${isLatestFirst}`} state={state} isLatestFirst={isLatestFirst} summary={summary} />
     </Section>
   );
 }
@@ -75,41 +69,43 @@ interface JobListProps extends JobsProps {
   readonly isLatestFirst: boolean;
 }
 
-function JobList({ state, isLatestFirst, summary, onChange }: JobListProps): VNode {
+function JobList({ state, isLatestFirst, summary }: JobListProps): VNode {
   const { queue, counts, newestCompleted } = summary;
   const total = counts[state];
   const pager = usePager();
   const { from } = pager;
-  const request = useRequest<Page<ListedJob>>(
-    (signal) => (isLatestFirst ? readLatestDeadJobs(queue, from, signal) : readJobs(queue, { state, from }, signal)),
+  // The history stays at its first job, because new jobs would displace the one that the user is reading.
+  const firstCompleted = useRef<ByteString | undefined>(undefined);
+  const request = useLiveRequest<Page<ListedJob>>(
+    async (signal) => {
+      if (isLatestFirst) return readLatestDeadJobs(queue, from, signal);
+      const page = await readJobs(queue, { state, from: from ?? firstCompleted.current }, signal);
+      if (state === 'completed' && from === undefined && !signal.aborted) firstCompleted.current = page.items[0]?.key;
+      return page;
+    },
     [from],
   );
-  // Records can be large, so they are read again only when their number changes. The history is not,
-  // unless it was or became empty, because new jobs would displace the one that the user is reading.
-  const version = state === 'completed' ? Math.sign(total) : total;
-  const [loadedVersion, setLoadedVersion] = useState(version);
-  useEffect(() => {
-    if (version === loadedVersion || request.isBusy) return;
-    setLoadedVersion(version);
+  const showNewest = (): void => {
+    firstCompleted.current = undefined;
     request.reload();
-  }, [version, request.isBusy]);
+  };
   const newestShown = state === 'completed' && from === undefined ? request.value?.items[0]?.key : undefined;
   const hasNewer = newestShown !== undefined && newestCompleted !== undefined && newestCompleted < newestShown;
-  const onDone = (): void => {
-    request.reload();
-    onChange();
-  };
   return (
     <>
       <div class="tabs">
-        <button type="button" class="small" onClick={onDone}>
-          Reload
-        </button>
-        {hasNewer && <span class="muted">More jobs have completed.</span>}
+        {hasNewer && (
+          <>
+            <button type="button" class="small" onClick={showNewest}>
+              Reload
+            </button>
+            <span class="muted">More jobs have completed.</span>
+          </>
+        )}
         {state === 'dead' && total > 0 && (
           <>
-            <ActionButton action={retryAll(queue, total)} onDone={onDone} isSmall />
-            <ActionButton action={removalOfAll(queue, total)} onDone={onDone} isSmall />
+            <ActionButton action={retryAll(queue, total)} isSmall />
+            <ActionButton action={removalOfAll(queue, total)} isSmall />
           </>
         )}
       </div>
@@ -127,9 +123,9 @@ function JobList({ state, isLatestFirst, summary, onChange }: JobListProps): VNo
                 status={statusOf(job, state)}
                 progress={state === 'active' && <Progress queue={queue} id={job.id} />}
               >
-                {job.entry !== undefined && <ActionButton action={cancellation(queue, job)} onDone={onDone} isSmall />}
-                {state === 'dead' && job.isValid && <ActionButton action={retry(queue, job)} onDone={onDone} isSmall />}
-                {state === 'dead' && <ActionButton action={removal(queue, job)} onDone={onDone} isSmall />}
+                {job.entry !== undefined && <ActionButton action={cancellation(queue, job)} isSmall />}
+                {state === 'dead' && job.isValid && <ActionButton action={retry(queue, job)} isSmall />}
+                {state === 'dead' && <ActionButton action={removal(queue, job)} isSmall />}
               </Job>
             ))}
             <Pager pager={pager} next={next} />
@@ -167,8 +163,7 @@ function statusOf(job: ListedJob, state: ListedState): ComponentChildren {
 }
 
 function Progress({ queue, id }: { readonly queue: QueueLocation; readonly id: string }): VNode | null {
-  const request = useRequest((signal) => readProgress(queue, id, signal), []);
-  usePolling(2_000, request);
+  const request = useLiveRequest((signal) => readProgress(queue, id, signal), []);
   if (request.value === undefined) return null;
   return (
     <p>

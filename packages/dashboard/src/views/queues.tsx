@@ -2,7 +2,7 @@
  * The view of job queues and schedules: an overview of a namespace, or the details of one queue.
  */
 import type { ComponentChildren, VNode } from 'preact';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { type Column, Loaded, Section, Table, Tag } from '../components/layout.tsx';
 import { Pager, usePager } from '../components/pager.tsx';
 import { Text } from '../components/text.tsx';
@@ -30,8 +30,7 @@ export function QueuesView({ query: { namespace = '', queue = '' } }: { readonly
 
 function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
   const pager = usePager();
-  const request = useRequest((signal) => readQueues(namespace, pager.from, signal), [pager.from]);
-  usePolling(5_000, request);
+  const request = useLiveRequest((signal) => readQueues(namespace, pager.from, signal), [pager.from], 5_000);
   const scope =
     pager.from !== undefined || request.value?.next !== undefined
       ? ' on this page'

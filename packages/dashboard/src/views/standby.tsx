@@ -6,7 +6,7 @@ import {
   type StandbyMemberStatus,
 } from '@quorate/standby/browser';
 import type { VNode } from 'preact';
-import { usePolling, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { type Column, Loaded, Section, Table, Tag, type TagKind } from '../components/layout.tsx';
 import { Code, Text } from '../components/text.tsx';
 import { standbyGroups } from '../keys/standby.ts';
@@ -26,8 +26,7 @@ const conditionKinds: Readonly<Record<StandbyCondition, TagKind>> = {
 };
 
 export function StandbyView(): VNode {
-  const request = useRequest(standbyGroups, []);
-  usePolling(3_000, request);
+  const request = useLiveRequest(standbyGroups, []);
   return (
     <>
       <p class="lead">
