@@ -28,6 +28,8 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   /** Server-side timeout in seconds; default 10. */
   readonly seconds?: number;
+  /** Lets the member end a range early, with `more` set, if its values are too large for one page. */
+  readonly isBoundedPage?: boolean;
 }
 
 const unavailable = 14;
@@ -69,11 +71,12 @@ export function isDenied(error: unknown): boolean {
   return error instanceof GatewayError && error.code === permissionDenied;
 }
 
-async function send(path: string, body: string, { signal, seconds }: CallOptions): Promise<Response> {
+async function send(path: string, body: string, { signal, seconds, isBoundedPage }: CallOptions): Promise<Response> {
   const { token } = session();
   const headers: Record<string, string> = { 'Content-Type': 'application/json' };
   if (token !== undefined) headers['Authorization'] = token;
   if (seconds !== undefined) headers['Grpc-Timeout'] = `${seconds}S`;
+  if (isBoundedPage) headers['Grpc-Metadata-Quorate-Bounded-Page'] = 'true';
   const request = { method: 'POST', headers, body, ...(signal && { signal }) };
   const response = await fetch(`v3/${path}`, request).catch((error: unknown) => {
     throw signal?.aborted === true ? error : new GatewayError('this member is not responding', unavailable);
