@@ -73,6 +73,22 @@ describe.each([
     await again.close();
   });
 
+  test.each([
+    ['is copied without pauses while it is idle', 0],
+    ['is copied with pauses while it has staged changes', 1],
+  ])('%s', async (_name, stagedCount) => {
+    const backend = await (await makeFactory()).open('db');
+    for (let i = 0; i < 3_000; i++) backend.put(buckets.key, String(i), Buffer.alloc(10));
+    await backend.commit().durable;
+    if (stagedCount > 0) backend.put(buckets.key, 'staged', Buffer.alloc(10));
+    const clock = new HurriedClock();
+    const after = vi.spyOn(clock, 'after');
+    await backend.defragment(clock);
+    // There are two batches, and the last one is never followed by a pause.
+    expect(after).toHaveBeenCalledTimes(stagedCount);
+    await backend.close();
+  });
+
   test('keeps its minimum version marker after defragmentation', async () => {
     const backend = await (await makeFactory()).open('db');
     requireMinimumVersion(backend, '9.9.9');

@@ -49,6 +49,8 @@ export interface DefragmentHost {
   readonly crash: CrashPoints;
   engine(): Engine;
   hasOpenViews(): boolean;
+  /** Returns whether changes are staged or being committed. */
+  hasPendingChanges(): boolean;
   /** Pauses new commits, and resolves when none is running. Rejects if the running one lacks disk space. */
   holdCommits(): Promise<void>;
   releaseCommits(): void;
@@ -152,9 +154,9 @@ export class Defragmenter implements RunningCopy {
 
   /** Copies the store. Resolves with true once `copy` equals `source` and commits are paused. */
   async #copyTo(copy: Engine, source: Engine, clock: Clock, keptBytes: () => number): Promise<boolean> {
-    const { crash, holdCommits, copies } = this.#host;
+    const { crash, holdCommits, copies, hasPendingChanges } = this.#host;
     const checkFreeSpace = copies.checkFreeSpace && (() => copies.checkFreeSpace!(keptBytes()));
-    const copying = new StoreCopy({ source, copy, clock, checkFreeSpace });
+    const copying = new StoreCopy({ source, copy, clock, hasPendingChanges, checkFreeSpace });
     this.#copying = copying;
     if (this.#cancelled || !(await copying.follow())) return false;
     crash.hit('defragAfterCopy');

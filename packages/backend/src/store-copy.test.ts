@@ -1,9 +1,9 @@
 import { StorageError } from '@quorate/base';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { Commit, Row } from './backend.ts';
 import type { Engine } from './engine.ts';
 import { formatBucket } from './format.ts';
-import { StoreCopy } from './store-copy.ts';
+import { StoreCopy, type StoreCopyOptions } from './store-copy.ts';
 import { HurriedClock } from './testing/hurried-clock.ts';
 import { ChangeSet } from './write-buffer.ts';
 
@@ -24,18 +24,43 @@ function sink(): Engine {
   return { ...nothing, sizeInUseBytes: () => 0, cursor: unneeded, write: () => written };
 }
 
+function underLoad(): Pick<StoreCopyOptions, 'clock' | 'hasPendingChanges'> {
+  return { clock: new HurriedClock(), hasPendingChanges: () => true };
+}
+
 test('gives up without pausing commits when the store grows faster than it can be copied', async () => {
   let sizeBytes = 1_000_000;
   const source = endless(() => (sizeBytes += 100_000_000));
-  const copy = new StoreCopy({ source, copy: sink(), clock: new HurriedClock() });
+  const copy = new StoreCopy({ ...underLoad(), source, copy: sink() });
   const outcome = await copy.follow().catch((error: unknown) => error);
   expect(outcome).toBeInstanceOf(StorageError);
   expect(String(outcome)).toContain('faster than it can be copied');
 });
 
 test('leaves only the remainder for the commit pause when copying barely outpaces commits', async () => {
-  const copy = new StoreCopy({ source: endless(() => 1_000_000), copy: sink(), clock: new HurriedClock() });
+  const copy = new StoreCopy({ ...underLoad(), source: endless(() => 1_000_000), copy: sink() });
   expect(await copy.follow()).toBe(true);
+});
+
+test('pauses only after the batches that competed with writes', async () => {
+  const clock = new HurriedClock();
+  const after = clock.after.bind(clock);
+  const pausedAfter: number[] = [];
+  let batches = 0;
+  vi.spyOn(clock, 'after').mockImplementation((delayMs, run) => {
+    pausedAfter.push(batches);
+    return after(delayMs, run);
+  });
+  const write: Engine['write'] = (batch) => {
+    if (++batches === 4) copy.committed(new ChangeSet());
+    if (batches === 6) copy.cancel();
+    return sink().write(batch);
+  };
+  const hasPendingChanges = (): boolean => batches === 2;
+  const source = endless(() => 1e9);
+  const copy: StoreCopy = new StoreCopy({ source, copy: { ...sink(), write }, clock, hasPendingChanges });
+  await copy.follow();
+  expect(pausedAfter).toEqual([2, 4]);
 });
 
 test('an expedited copy scans more rows per sync, but replays no more scattered changes', async () => {
@@ -54,7 +79,7 @@ test('an expedited copy scans more rows per sync, but replays no more scattered 
     if (rowCounts.length === 5) copy.cancel();
     return sink().write(batch);
   };
-  const copy: StoreCopy = new StoreCopy({ source, copy: { ...sink(), write }, clock: new HurriedClock() });
+  const copy: StoreCopy = new StoreCopy({ ...underLoad(), source, copy: { ...sink(), write } });
   await copy.follow();
   expect(rowCounts).toEqual([2_000, 8_000, 2_000, 2_000, 8_000]);
 });

@@ -17,8 +17,8 @@ const sliceMs = 2;
 /** Number of rows between clock checks. */
 const rowsPerClockCheck = 32;
 /**
- * During the first pass, each batch is followed by a pause of this multiple of its duration, and at
- * least `pauseMsMin`, to leave disk bandwidth for other writers.
+ * During the first pass, a batch that competed with writes to the source is followed by a pause of this
+ * multiple of its duration, and at least `pauseMsMin`, to leave them disk bandwidth.
  */
 const pauseFactor = 3;
 const pauseMsMin = 5;
@@ -48,6 +48,8 @@ export interface StoreCopyOptions {
   readonly source: Engine;
   readonly copy: Engine;
   readonly clock: Clock;
+  /** Returns whether the source has changes that are staged or being committed. */
+  readonly hasPendingChanges: () => boolean;
   /** Called before each batch. If it throws, the copy is abandoned. */
   readonly checkFreeSpace?: (() => Promise<void>) | undefined;
 }
@@ -62,6 +64,7 @@ export class StoreCopy {
   /** Missed changes that are currently being copied. */
   #catchingUp: Iterator<[bucketId: number, key: Key, change: Change]> = [][Symbol.iterator]();
   #copiedBytes = 0;
+  #sourceCommits = 0;
   #cancelled = false;
   #isExpedited = false;
   #failure: StorageError | undefined;
@@ -72,6 +75,7 @@ export class StoreCopy {
 
   /** Records changes that the source has committed and made visible. */
   committed(changes: ChangeSet): void {
+    this.#sourceCommits++;
     for (const [bucketId, changed] of changes.perBucket()) {
       if (bucketId > this.#bucketId) break;
       changed.forEach((key, change) => {
@@ -85,9 +89,10 @@ export class StoreCopy {
    * canceled, and rejects with StorageError if the source grows faster than it can be copied.
    */
   async follow(): Promise<boolean> {
-    const { copy, clock, source, checkFreeSpace } = this.#options;
+    const { copy, clock, source, checkFreeSpace, hasPendingChanges } = this.#options;
     const firstBytes = source.sizeInUseBytes();
     while (!this.#cancelled) {
+      const commitsBefore = this.#sourceCommits;
       const batch = await this.#nextBatch();
       if (checkFreeSpace !== undefined) await checkFreeSpace();
       const startedMs = clock.nowMs();
@@ -101,7 +106,8 @@ export class StoreCopy {
         if (missingBytes <= remainderBytesMax) return !this.#cancelled;
         throw new StorageError('backend', 'write', 'the store is written to faster than it can be copied');
       }
-      if (!this.#isExpedited && this.#copiedBytes <= firstBytes)
+      const hasWriters = this.#sourceCommits > commitsBefore || hasPendingChanges();
+      if (hasWriters && !this.#isExpedited && this.#copiedBytes <= firstBytes)
         await sleep(clock, Math.max(pauseMsMin, pauseFactor * tookMs));
     }
     return false;
