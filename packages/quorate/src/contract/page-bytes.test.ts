@@ -48,3 +48,23 @@ test.each(kinds)('%s: a page is bounded in bytes, even after small values', asyn
   for await (const _ of long) entries++;
   expect(entries, 'a scan survives a compaction').toBe(keys.length);
 });
+
+test.each(kinds)('%s: keys lists from the index, and a raw range of keys keeps its leases', async (kind) => {
+  const { db, dispose } = await openHandle(kind);
+  onTestFinished(dispose);
+  await db.text.putAll(
+    keys.slice(0, 3).map((key) => [key, 'value']),
+    { ttl: 3_600 },
+  );
+  const get = vi.spyOn(db.kv, 'get');
+  // Only the rows have the leases.
+  const leases = (): bigint[] => get.mock.settledResults.flatMap(({ value }) => value.kvs).map(({ lease }) => lease);
+  for (const options of [{}, { pageKeys: 1 }, { pageKeys: 0, requireLeader: true }]) {
+    const listed: string[] = [];
+    for await (const key of db.text.keys('k/', options)) listed.push(key);
+    expect([listed, leases()]).toEqual([keys.slice(0, 3), [0n, 0n, 0n]]);
+    get.mockClear();
+  }
+  await db.kv.get('k/', { prefix: true, keysOnly: true });
+  expect(leases().map((lease) => lease !== 0n)).toEqual([true, true, true]);
+});

@@ -2,6 +2,7 @@
 import { type Backend, MemoryBackendFactory } from '@quorate/backend';
 import { noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
+import { boundedPageHeader } from '@quorate/client/internal';
 import { noLeases, Store } from '@quorate/mvcc';
 import { RangeRequest, RangeRequestSortOrder, RangeResponse } from '@quorate/proto';
 import { crc32c } from '@quorate/wal';
@@ -9,6 +10,7 @@ import { afterEach, beforeAll, expect, test, vi } from 'vitest';
 import { HeaderSource } from '../consensus/response-header.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { RangeServer } from './range-server.ts';
+import type { ReadCall } from './sliced-read.ts';
 
 // The package does not export the nodes of its index.
 const { Leaf } = await vi.importActual<{ Leaf: { prototype: { valueAt(index: number): number } } }>(
@@ -46,10 +48,10 @@ afterEach(() => {
   vi.restoreAllMocks();
 });
 
-function read(request: RangeRequest): Promise<RangeResponse> {
+function read(request: RangeRequest, call?: ReadCall): Promise<RangeResponse> {
   return new Promise((ok, fail) => {
     const encoded = (bytes: Buffer): void => ok(RangeResponse.decode(bytes));
-    server.range(request, { ok, fail, encoded, pieces: (pieces) => encoded(Buffer.concat(pieces)) });
+    server.range(request, { ok, fail, encoded, pieces: (pieces) => encoded(Buffer.concat(pieces)) }, call);
   });
 }
 
@@ -82,4 +84,31 @@ test.each(cases)('a page costs the same among 20,000 and 200,000 keys: %j', asyn
     expect(indexReads.mock.calls.length).toBeGreaterThanOrEqual(pageKeys);
     expect(indexReads.mock.calls.length).toBeLessThan(1.3 * pageKeys);
   }
+});
+
+const marked = { metadata: new Map([[boundedPageHeader, 'true']]) } as unknown as ReadCall;
+
+test.each(cases.filter(({ keysOnly }) => keysOnly))('a marked page of keys reads no rows: %j', async (one) => {
+  const rowReads = vi.spyOn(backend, 'get');
+  for (const limit of [1, pageKeys, 0]) {
+    const request = RangeRequest.create({
+      key: Buffer.from(keyOf(20_000, 9_000)),
+      rangeEnd: Buffer.from(keyOf(20_000, 10_500)),
+      limit,
+      sortOrder: one.reverse ? RangeRequestSortOrder.DESCEND : RangeRequestSortOrder.NONE,
+      keysOnly: true,
+      revision: one.isOld ? oldRevision : 0,
+    });
+    const fromRows = await clock.settle(read(request));
+    expect(rowReads).toHaveBeenCalledTimes(limit || 1_500);
+    rowReads.mockClear();
+    expect(await clock.settle(read(request, marked))).toEqual(fromRows);
+    expect(rowReads).not.toHaveBeenCalled();
+  }
+});
+
+test('a page of keys without a limit does not end early', async () => {
+  const range = { key: Buffer.from('200000/'), rangeEnd: Buffer.from('200000/~') };
+  const { kvs, more } = await clock.settle(read(RangeRequest.create({ ...range, keysOnly: true }), marked));
+  expect([kvs.length, more]).toEqual([200_000, false]);
 });
