@@ -9,17 +9,20 @@ export interface ScanRange {
   /** Default: the end of the prefix. */
   readonly end?: string;
   readonly pageSize?: number;
+  /** Maximum number of keys. Default: no limit. */
+  readonly limit?: number;
+  /** Reads neither values nor leases. */
   readonly keysOnly?: boolean;
 }
 
 /** Reads each page at the latest revision, so that a compaction cannot fail a slow scan. */
 export async function* scan(
   db: ValueSpace,
-  { prefix, after, end, pageSize = defaultPageKeys, keysOnly = false }: ScanRange,
+  { prefix, after, end, pageSize = defaultPageKeys, limit = 0, keysOnly = false }: ScanRange,
   call: CallOptions,
 ): AsyncGenerator<readonly KeyValue[], void, undefined> {
   const key = Buffer.from(after === undefined ? prefix : `${after}\0`);
   const span = { key, rangeEnd: end === undefined ? endOfPrefix(Buffer.from(prefix)) : Buffer.from(end) };
-  const paging = { span, revision: 0, readsLatest: true, pageKeys: pageSize, boundsBytes: !keysOnly, keysOnly };
+  const paging = { span, revision: 0, readsLatest: true, pageKeys: pageSize, limit, boundsBytes: true, keysOnly };
   for await (const { kvs } of pagesOf(db, paging, call)) if (kvs.length > 0) yield kvs;
 }
