@@ -12,7 +12,10 @@ export interface ValueChange<Value> {
   readonly key: string;
   /** The new value, or undefined if the key was deleted. */
   readonly value: Value | undefined;
-  /** The store revision of the change. */
+  /**
+   * The store revision of the change, which other changes can share. To continue a watch, pass it as
+   * `startRevision`, because the next revision would skip those that were not yet processed.
+   */
   readonly revision: number;
 }
 
