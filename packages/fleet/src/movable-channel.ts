@@ -40,6 +40,10 @@ export class MovableChannel implements Channel {
     return this.target?.inProcess;
   }
 
+  get readCache(): Channel['readCache'] {
+    return this.target?.readCache;
+  }
+
   async connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
     const untilMs = this.#clock.nowMs() + timeoutMs;
     if (this.target === undefined) await this.#moved(timeoutMs, signal);

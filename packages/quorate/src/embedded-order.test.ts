@@ -2,7 +2,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { open, type ValueSpace } from './index.ts';
-import { untilHit, withClientPort } from './testing/cache-hits.ts';
+import { untilAttachedHit, untilHit, withClientPort } from './testing/cache-hits.ts';
 import { type OpenHandle, openHandle } from './testing/handles.ts';
 
 describe.each([
@@ -10,6 +10,7 @@ describe.each([
   ['in a namespace', 'app/', undefined],
   ['with cached keys', 'app/', 'plain'],
   ['with cached keys and a thread', 'app/', 'thread'],
+  ['with cached keys in an attached process', 'app/', 'shared non-owner'],
 ] as const)('%s', (_, prefix, cachingKind) => {
   let caching: OpenHandle | undefined;
   let spaceCount = 0;
@@ -27,11 +28,12 @@ describe.each([
 
   /** Reads a key until it is a hit, in the cases with cached keys. */
   async function warm(text: ValueSpace['text'], key: string): Promise<void> {
-    if (caching !== undefined) await untilHit(caching.member, () => text.get(key));
+    const until = cachingKind === 'shared non-owner' ? untilAttachedHit : untilHit;
+    if (caching !== undefined) await until(caching.member, () => text.get(key));
   }
 
-  // A thread delivers responses and events in batches, so these orders do not hold with one.
-  if (cachingKind !== 'thread') {
+  // A thread or a socket delivers responses and events in batches, so these orders do not hold with one.
+  if (cachingKind === undefined || cachingKind === 'plain') {
     test('a followed map has a value once its write resolves', async () => {
       const { text } = await openSpace();
       const map = await text.follow('k');

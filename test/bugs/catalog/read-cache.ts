@@ -4,6 +4,7 @@ import type { Bug } from '../bug.ts';
 const publisher = 'packages/server/src/consensus/index-publisher.ts';
 const cache = 'packages/server/src/services/read-cache.ts';
 const threadCache = 'packages/quorate/src/replicas/thread/thread-read-cache.ts';
+const feed = 'packages/server/src/consensus/change-feed.ts';
 const common = { violates: 'safety', needsLocalReads: true } as const;
 
 export const readCache: readonly Bug[] = [
@@ -137,5 +138,29 @@ export const readCache: readonly Bug[] = [
     file: threadCache,
     from: 'Atomics.load(current.memory.messageCount, 0) === this.#messageCount',
     to: 'true',
+  },
+  {
+    ...common,
+    id: 'read-cache-trusts-revoked-feed',
+    fault: 'An attached process takes a change file that was revoked or deleted for one without new changes.',
+    file: feed,
+    from: 'unreadBytes === 0 && this.#position > 0',
+    to: 'this.#position > 0',
+  },
+  {
+    ...common,
+    id: 'read-cache-feed-survives-failed-append',
+    fault: 'A change feed continues after the disk has rejected some of its records.',
+    file: feed,
+    from: '      return false;\n    }\n    const tookMs',
+    to: '      return true;\n    }\n    const tookMs',
+  },
+  {
+    test: 'packages/quorate/src/attached-cache.test.ts',
+    id: 'read-cache-overtakes-forwarded-events',
+    fault: "A hit of an attached process does not wait for the watch events on the owner's socket.",
+    file: 'packages/quorate/src/replicas/attached-channel.ts',
+    from: 'this.#watches.size > 0 &&',
+    to: 'false &&',
   },
 ];

@@ -4,13 +4,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { testScale } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { atomically, type Bytes, Client, ClosedError, compare, op } from '../index.ts';
-import { hitCountOf, hitsSeries, scrape, untilHit, withClientPort } from '../testing/cache-hits.ts';
+import { hitCountOf, hitsSeries, scrape, untilAttachedHit, untilHit, withClientPort } from '../testing/cache-hits.ts';
 import { type Handle, type HandleKind, handleKinds, type OpenHandle, openHandle } from '../testing/handles.ts';
 
 /** The smaller runs on other versions of Node.js cover only the cache with and without a thread. */
 const kinds: readonly HandleKind[] =
   testScale < 1 ? ['plain', 'thread'] : [...handleKinds, 'fleet replica with a seat', 'lease holder with a thread'];
-const kindsWithoutCache: readonly HandleKind[] = ['shared non-owner', 'fleet replica without a seat', 'Client'];
+const kindsWithoutCache: readonly HandleKind[] = ['fleet replica without a seat', 'Client'];
 const eventually = { timeout: 30_000 };
 /** Allows leases of one second. */
 const tuning = { heartbeatMs: 60, electionMs: 600 };
@@ -22,8 +22,9 @@ beforeAll(async () => {
 });
 afterAll(() => Promise.all([...handles.values()].map((handle) => handle.dispose())));
 
-/** Returns the result of a repeated `read`, whose gets are hits if the handle has a cache. */
-async function repeated<T>(kind: HandleKind, read: () => Promise<T>, getCount = 1): Promise<T> {
+/** Returns the result of a repeated `read`, which has `getCount` hits and `missCount` misses if the handle has a cache. */
+async function repeated<T>(kind: HandleKind, read: () => Promise<T>, getCount = 1, missCount = 0): Promise<T> {
+  if (kind === 'shared non-owner') return untilAttachedHit(handles.get(kind)!.member, read, missCount);
   if (!kindsWithoutCache.includes(kind)) return untilHit(handles.get(kind)!.member, read, getCount);
   await read();
   await read();
@@ -116,7 +117,7 @@ describe.each(kinds)('%s', (kind) => {
     for (const version of ['old', 'new']) {
       const values = keys.map((_, i) => `${version} ${i}`);
       await Promise.all(keys.map((key, i) => db.text.put(key, values[i]!)));
-      expect([await read(), await repeated(kind, read, cacheable.length)]).toEqual([values, values]);
+      expect([await read(), await repeated(kind, read, cacheable.length, 3)]).toEqual([values, values]);
     }
   });
 
@@ -126,7 +127,7 @@ describe.each(kinds)('%s', (kind) => {
     const read = () => Promise.all([db.text.get('growing'), db.text.get('small')]);
     expect(await repeated(kind, read, 2)).toEqual(['small', 'small']);
     await db.text.put('growing', large);
-    expect(await repeated(kind, read, 1)).toEqual([large, 'small']);
+    expect(await repeated(kind, read, 1, 1)).toEqual([large, 'small']);
   });
 
   test('lets the caller overwrite the key that it passed and the value that it got', async () => {
@@ -187,7 +188,8 @@ describe.each(kinds)('%s', (kind) => {
       return [...events];
     };
     const method = 'etcdserverpb.KV/Range';
-    expect(await repeated(kind, read)).toEqual(phases.map((phase) => ({ phase, method, isEmbedded: hasCache })));
+    const isEmbedded = hasCache && kind !== 'shared non-owner';
+    expect(await repeated(kind, read)).toEqual(phases.map((phase) => ({ phase, method, isEmbedded })));
   });
 
   test('lets timers fire during a loop of gets', async () => {

@@ -2,6 +2,7 @@
 import nodeProcess from 'node:process';
 import type { Replica } from '@quorate/fleet';
 import { rememberedNames } from '@quorate/formation';
+import { readCacheBytesOf } from '@quorate/server';
 import { type DurableOptions, memberConfigOf } from '../options.ts';
 import { DirectoryOwner } from './directory-owner.ts';
 import type { ReplicaContext } from './platform.ts';
@@ -29,7 +30,8 @@ export async function startShared(
   );
   const reporting = { logger, notices, broken, onFatal, onWait };
   const comparison = { settings, requiredSettings, secretSettings };
-  return SharedReplica.start({ ...reporting, ...comparison, clock: platform.clock, directory }, stop);
+  const readCacheBytes = readCacheBytesOf(platform.memoryLimitBytes?.(options));
+  return SharedReplica.start({ ...reporting, ...comparison, clock: platform.clock, directory, readCacheBytes }, stop);
 }
 
 /** Starts the replica of a directory that this process has locked, and serves it to the others. */
@@ -47,12 +49,12 @@ export function startOwner(
     isLeaving,
     watchLoop: () => (options.thread === true ? undefined : platform.watchOwnerLoop?.(logs.notices)),
     listen: (methods) => storage.listen!(methods, logs),
-    startReplica: (isLeavingNow, tellOthers) => {
+    startReplica: (isLeavingNow, observer) => {
       const onWait: ReplicaContext['onWait'] = (obstacle) => {
         context.onWait(obstacle);
-        tellOthers(obstacle);
+        observer.onWait(obstacle);
       };
-      return start({ ...context, isLeaving: isLeavingNow, onWait });
+      return start({ ...context, isLeaving: isLeavingNow, onWait, onCacheHost: observer.onCacheHost });
     },
   });
 }

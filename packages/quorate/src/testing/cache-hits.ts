@@ -21,15 +21,30 @@ export async function hitCountOf(member: Quorate): Promise<number> {
   return (await scrape(member))(hitsSeries);
 }
 
+/** Returns the range requests that reached the member. Unlike its hits, an attached process's misses count immediately. */
+export async function missCountOf(member: Quorate): Promise<number> {
+  const lookUp = await scrape(member);
+  return lookUp('etcd_server_range_duration_seconds_count{success="true"}') - lookUp(hitsSeries);
+}
+
 /** Repeats `read` until each of its `getCount` gets is a hit, and returns that result. */
-export async function untilHit<T>(member: Quorate, read: () => Promise<T>, getCount = 1): Promise<T> {
+export function untilHit<T>(member: Quorate, read: () => Promise<T>, getCount = 1): Promise<T> {
+  return untilIncrease(() => hitCountOf(member), getCount, read);
+}
+
+/** Like {@link untilHit}, for an attached process, which reports its hits late: all but `missCount` gets must hit. */
+export function untilAttachedHit<T>(owner: Quorate, read: () => Promise<T>, missCount = 0): Promise<T> {
+  return untilIncrease(() => missCountOf(owner), missCount, read);
+}
+
+async function untilIncrease<T>(count: () => Promise<number>, wanted: number, read: () => Promise<T>): Promise<T> {
   await read();
   await read();
   const attempt = async (): Promise<T> => {
-    const before = await hitCountOf(member);
+    const before = await count();
     const result = await read();
-    const hitCount = (await hitCountOf(member)) - before;
-    if (hitCount !== getCount) throw new Error(`${hitCount} of ${getCount} gets were hits`);
+    const increase = (await count()) - before;
+    if (increase !== wanted) throw new Error(`the member counted ${increase} gets instead of ${wanted}`);
     return result;
   };
   return vi.waitFor(attempt, { timeout: 30_000, interval: 1 });

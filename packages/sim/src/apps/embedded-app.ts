@@ -177,6 +177,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
       shareStorage: (_options, _logs, start) =>
         Promise.resolve({
           dial: () => systemCall(() => this.#dial(simProcess, clock)),
+          openChangeFile: (name) => directory.changeFiles.open(name),
           tryLock: () =>
             systemCall(() => {
               // Contenders that see each other can all withdraw.

@@ -1,5 +1,5 @@
 /**
- * The kernel's part of a data directory: its lock and its socket. The host's member runs in the
+ * The kernel's part of a data directory: its lock, its socket and its change files. The host's member runs in the
  * process that holds the lock, and stops with it.
  */
 import { type Clock, type Random, sleep } from '@quorate/base';
@@ -11,6 +11,7 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Program, ProgramHost, SimMember } from '../cluster/sim-member.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { ClientPort } from './client-port.ts';
+import { SimChangeFiles } from './sim-change-files.ts';
 
 /** A process that wants the lock, and how the faults of its member affect it. */
 export interface Contender {
@@ -26,6 +27,7 @@ export interface Contender {
 
 export class SimDirectory {
   readonly sim: SimMember;
+  readonly changeFiles: SimChangeFiles;
   readonly #scheduler: Scheduler;
   readonly #random: Random;
   #holder: { readonly contender: Contender; readonly member: SimProcess } | undefined;
@@ -35,6 +37,7 @@ export class SimDirectory {
   constructor(cluster: SimCluster, random: Random, config: SimMember['config']) {
     this.#scheduler = cluster.scheduler;
     this.#random = random;
+    this.changeFiles = new SimChangeFiles(random);
     this.sim = cluster.createMember(config, { program: (host) => this.#started(host) });
     this.sim.launcher = () => this.#holder?.member;
   }
@@ -62,6 +65,7 @@ export class SimDirectory {
   /** Fails while the lock is held, or a fault keeps the member down. */
   tryLock(contender: Contender): boolean {
     const { sim } = this;
+    this.changeFiles.remove();
     if (this.#holder !== undefined || sim.conditions.isDown) return false;
     const member: SimProcess = contender.usesThread
       ? new SimProcess(this.#scheduler, (error) => sim.fail(error, member))
@@ -89,6 +93,7 @@ export class SimDirectory {
     const socket = new ClientPort(this.sim, [...methods], { process: simProcess, clock });
     this.#socket = socket;
     return {
+      createChangeFile: () => simProcess.later(logUniform(this.#random, 1, 30), () => this.changeFiles.create()),
       close: async (limitMs) => {
         this.#socket = undefined;
         await sleep(clock, logUniform(this.#random, 1, Math.max(limitMs, 1)));

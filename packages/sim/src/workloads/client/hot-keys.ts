@@ -1,6 +1,6 @@
 /**
- * Gets of a few keys through every handle that runs a member, often enough for its read cache, while
- * other handles change them. A get reflects every revision that was applied before it started.
+ * Gets of a few keys through every embedded handle, often enough for its read cache, while other
+ * handles change them. A get reflects every revision that was applied before it started.
  */
 import type { Member } from '@quorate/server';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
@@ -21,8 +21,8 @@ export const hotKeyTraits: Partial<WorkloadType> = {
 interface Reader {
   /** The keys whose get is in flight. */
   readonly reading: Set<string>;
-  /** The last revision that its watch has delivered, and the member that ran then. */
-  watched?: { readonly revision: number; readonly member: Member | undefined };
+  /** The last revision that its watch has delivered, the member that ran then, and whether this process ran it. */
+  watched?: { readonly revision: number; readonly member: Member | undefined; readonly isOwner: boolean };
 }
 
 export class HotKeys extends ClientWorkload {
@@ -30,6 +30,7 @@ export class HotKeys extends ClientWorkload {
   /** The handles on which a get has resolved without any event. With `thread`, that was a hit. */
   readonly #immediate = new Set<EmbeddedHandle>();
   readonly #hit = this.sometimes('a get is served without crossing threads', 15);
+  readonly #attachedHit = this.sometimes('a get is served without crossing processes');
 
   start(): void {
     const { cluster, scheduler } = this.context;
@@ -46,21 +47,20 @@ export class HotKeys extends ClientWorkload {
     poll();
   }
 
-  /** Requires that gets are immediate again on every member, including one that has replaced another. */
+  /** Requires that gets are immediate again on every handle with a cache, also after its member was replaced. */
   override async probe(): Promise<void> {
     this.#immediate.clear();
     await this.context.cluster.waitFor(() => {
       this.#readEverywhere();
-      const slow = this.#handles.find((handle) => memberOf(handle) !== undefined && !this.#immediate.has(handle));
-      if (slow !== undefined) extendLog(this.context.cluster);
+      const slow = this.#handles.find((handle) => hasCache(handle) && !this.#immediate.has(handle));
+      if (slow?.app.holdsLock === true) extendLog(this.context.cluster);
       return slow && `an immediate get through ${slow.id}`;
     });
   }
 
-  /** The handles that run a member or may get one. */
   get #handles(): EmbeddedHandle[] {
     const apps = this.topology instanceof EmbeddedTopology ? this.topology.apps : [];
-    return apps.flatMap(({ handle, holdsLock }) => (holdsLock && handle) || []);
+    return apps.flatMap(({ handle }) => handle ?? []);
   }
 
   async #write(actor: Actor): Promise<void> {
@@ -70,11 +70,14 @@ export class HotKeys extends ClientWorkload {
   }
 
   #readEverywhere(): void {
-    for (const handle of this.#handles.filter((one) => !one.process.isPaused)) {
-      handle.process.guard(() => {
+    for (const handle of this.#handles) {
+      const read = (): void => {
         const reader = this.#readers.get(handle) ?? this.#addReader(handle);
         for (const key of keys) if (!reader.reading.has(key)) this.runIn(handle, () => this.#read(handle, reader, key));
-      })();
+      };
+      if (!handle.process.isPaused) handle.process.guard(read)();
+      // The code that blocks an attached process's event loop can read before it learns of a takeover.
+      else if (!handle.app.holdsLock && this.#readers.has(handle)) read();
     }
   }
 
@@ -83,7 +86,7 @@ export class HotKeys extends ClientWorkload {
     this.#readers.set(handle, reader);
     const watch = async (): Promise<void> => {
       for await (const { revision } of handle.db.text.watch(this.history.prefix))
-        reader.watched = { revision, member: memberOf(handle) };
+        reader.watched = { revision, member: memberOf(handle), isOwner: handle.app.holdsLock };
     };
     // A member sends each event immediately, unless a fault, a small window or its budget holds it back.
     if (this.calm !== undefined && this.context.cluster.onBudget === undefined)
@@ -95,7 +98,8 @@ export class HotKeys extends ClientWorkload {
     const { cluster, scheduler, tally } = this.context;
     const [floor, eventCount, member] = [cluster.truth.lastRevision, scheduler.eventCount, memberOf(handle)];
     const isWatching = this.calm?.isUndisturbedSince(this.nowMs) === true && reader.watched?.member === member;
-    const applied = (isWatching && member?.state.store.currentRevision) || 0;
+    // A simulated socket reorders the messages of different calls.
+    const applied = (isWatching && reader.watched?.isOwner && member?.state.store.currentRevision) || 0;
     const sent = this.history.changes.findLast(({ revision }) => revision <= applied)?.revision ?? 0;
     reader.reading.add(key);
     try {
@@ -110,6 +114,7 @@ export class HotKeys extends ClientWorkload {
       if (scheduler.eventCount !== eventCount) return;
       this.#immediate.add(handle);
       this.#hit(handle.app.hasThread);
+      this.#attachedHit(!handle.app.holdsLock);
       tally('immediate gets');
     } catch (error) {
       this.tolerate(error);
@@ -117,6 +122,11 @@ export class HotKeys extends ClientWorkload {
       reader.reading.delete(key);
     }
   }
+}
+
+function hasCache(handle: EmbeddedHandle): boolean {
+  const member = memberOf(handle);
+  return member !== undefined && (handle.app.holdsLock || member.state.members.records().length === 1);
 }
 
 function memberOf({ app }: EmbeddedHandle): Member | undefined {
