@@ -1,15 +1,17 @@
 /** The dashboard's entry point. Renders the navigation and the view that the URL selects. */
 import { render, type VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { loggedOut } from './api/session.ts';
+import { followLogouts, logOut, onUserLeft } from './api/session.ts';
+import { Dialogs } from './components/action.tsx';
 import { useLive, useSession } from './components/hooks.ts';
+import { hasUnsavedInput } from './components/kept.ts';
 import { Tag } from './components/layout.tsx';
 import { Notices } from './components/notices.tsx';
 import { Text } from './components/text.tsx';
 import { findingsOf } from './live/findings.ts';
 import { memberStatuses } from './live/members.ts';
 import { type Live, startPolling } from './live/poll.ts';
-import { lastUrl, type Query, urlOf, useRoute } from './route.ts';
+import { forgetUrls, lastUrl, type Query, urlOf, useRoute } from './route.ts';
 import { clock, counted } from './text/format.ts';
 import { ClusterView } from './views/cluster.tsx';
 import { KeysView } from './views/keys.tsx';
@@ -42,11 +44,30 @@ const views: readonly [View, ...View[]] = [
   { name: 'users', title: 'Users and roles', show: () => <UsersView /> },
 ];
 
+/** While a login has expired, its user's page is only hidden, so that it is as it was after the next login. */
 function App(): VNode {
+  const { user, isLoginRequired } = useSession();
+  return (
+    <>
+      {(user !== undefined || !isLoginRequired) && (
+        <div key={user} class="page" hidden={isLoginRequired}>
+          <Page />
+        </div>
+      )}
+      {isLoginRequired && (
+        <main class="centered">
+          <LoginView />
+        </main>
+      )}
+      <Dialogs />
+    </>
+  );
+}
+
+function Page(): VNode {
   const route = useRoute();
   const view = views.find(({ name }) => name === route.view) ?? views[0];
   const live = useLive();
-  const { isLoginRequired } = useSession();
   const heading = useRef<HTMLHeadingElement>(null);
   const isFirst = useRef(true);
   useEffect(() => {
@@ -55,13 +76,6 @@ function App(): VNode {
     if (!isFirst.current) heading.current?.focus();
     isFirst.current = false;
   }, [view]);
-  if (isLoginRequired) {
-    return (
-      <main class="centered">
-        <LoginView />
-      </main>
-    );
-  }
   return (
     <>
       <button type="button" class="skip" onClick={() => heading.current?.focus()}>
@@ -115,7 +129,7 @@ function Sidebar({ live, view }: { readonly live: Live; readonly view: View }): 
           {token !== undefined && (
             <p class="user">
               <Text text={user ?? ''} />{' '}
-              <button type="button" class="small" onClick={() => loggedOut(true)}>
+              <button type="button" class="small" onClick={confirmLogout}>
                 Log out
               </button>
             </p>
@@ -124,6 +138,10 @@ function Sidebar({ live, view }: { readonly live: Live; readonly view: View }): 
       </div>
     </header>
   );
+}
+
+function confirmLogout(): void {
+  if (!hasUnsavedInput() || confirm('Log out and discard your unsaved edits?')) logOut();
 }
 
 /** A badge that summarizes cluster health on every view. */
@@ -155,5 +173,10 @@ function Outage({ live: { outage, latest } }: { readonly live: Live }): VNode {
   );
 }
 
+addEventListener('beforeunload', (event) => {
+  if (hasUnsavedInput()) event.preventDefault();
+});
+onUserLeft(forgetUrls);
+followLogouts();
 startPolling();
 render(<App />, document.body);

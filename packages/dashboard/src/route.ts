@@ -42,6 +42,12 @@ export function lastUrl(view: string): string {
   return matchMedia('(max-width: 999px)').matches ? urlOf(view, { ...routeOf(url).query, key: undefined }) : url;
 }
 
+/** Removes what the URLs say about the user's work, such as key names. */
+export function forgetUrls(): void {
+  lastUrls.clear();
+  location.replace(urlOf(routeOf(location.hash).view));
+}
+
 function readRoute(): Route {
   const route = routeOf(location.hash);
   lastUrls.set(route.view, location.hash);

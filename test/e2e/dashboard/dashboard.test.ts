@@ -116,9 +116,7 @@ test('rejects an edit after a concurrent change and lists every version in the h
   await write('yellow');
   await page.getByRole('button', { name: 'Save' }).click();
   await page.getByText('the key was modified by another client').waitFor();
-  await page.getByRole('alert').getByRole('button', { name: 'Reload' }).click();
-  await expect.poll(() => page.getByRole('textbox', { name: 'Value' }).inputValue(), pollOptions).toBe('yellow');
-  await page.getByRole('textbox', { name: 'Value' }).fill('violet');
+  await page.getByRole('button', { name: 'Keep my text' }).click();
   await page.getByRole('button', { name: 'Save' }).click();
   await page.getByRole('region', { name: 'Value' }).getByText('violet').waitFor();
   await page.getByRole('button', { name: 'History' }).click();
@@ -174,6 +172,7 @@ test('warns before an edit turns a JSON value into other text', needsChromium, a
   await warning.waitFor({ state: 'detached' });
   await edit('violet');
   await page.getByRole('button', { name: 'Save anyway' }).click();
+  await page.getByRole('region', { name: 'Value' }).getByText('violet').waitFor();
   await page.getByRole('button', { name: 'Edit' }).click();
   await edit('{state:32}');
   expect(await warning.count()).toBe(0);
@@ -239,7 +238,7 @@ function cells(page: Page, name: string): Promise<string[]> {
 
 async function confirm(job: Locator, verb: string): Promise<void> {
   await job.getByRole('button', { name: `${verb}…` }).click();
-  await job.getByRole('dialog').getByRole('button', { name: verb }).click();
+  await job.page().getByRole('dialog').getByRole('button', { name: verb }).click();
 }
 
 test('shows queues and schedules using bounded reads, and renders job data as text', needsChromium, async () => {
@@ -582,7 +581,7 @@ test('shows only what the logged-in user may see, over TLS', needsChromium, asyn
     const dashboard = await DashboardPage.open(browser, `https://127.0.0.1:${ports[0]}`);
     const { page } = dashboard;
     await dashboard.logIn('alice', 'wrong');
-    await page.getByRole('alert').getByText('authentication failed').waitFor();
+    await page.getByRole('alert').getByText('the user name or the password is wrong').waitFor();
     expect(await dashboard.accessibilityViolations()).toEqual([]);
     await dashboard.logIn('alice', 'alice');
     await dashboard.visit('Keys');

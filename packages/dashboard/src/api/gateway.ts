@@ -2,16 +2,20 @@
  * Calls the JSON gateway of the member that served the page. The dashboard uses only the gateway
  * and /metrics, so it has exactly the permissions of its user.
  */
+import { explanationOf, loginErrors } from './member-errors.ts';
 import type { RangeResponse } from './messages.ts';
-import { loggedOut, session } from './session.ts';
+import { session, tokenRejected } from './session.ts';
 
-/** A failed call, with the member's error message. */
+/** A failed call, with a message for the user. */
 export class GatewayError extends Error {
   /** The gRPC status code; 14 (UNAVAILABLE) if no response came from the member. */
   readonly code: number;
+  /** The member's own message, without etcd's prefix. */
+  readonly reason: string;
 
-  constructor(message: string, code: number) {
-    super(message);
+  constructor(reason: string, code: number) {
+    super(explanationOf(reason));
+    this.reason = reason;
     this.name = 'GatewayError';
     this.code = code;
   }
@@ -39,12 +43,12 @@ const unauthenticated = 16;
 
 /** Calls the unary method at `/v3/<path>`. Rejects with GatewayError. */
 export async function call<Result>(path: string, request: object = {}, options: CallOptions = {}): Promise<Result> {
+  const { token } = session();
   const response = await send(path, JSON.stringify(request), { seconds: 10, ...options });
   const body: unknown = await response.json().catch(() => undefined);
   if (response.ok && typeof body === 'object' && body !== null) return body as Result;
-  if (isMemberError(body)) throw callError(body.message, body.code);
-  // A proxy may have sent its own page, or the connection broke within the body.
-  throw new GatewayError(`no valid response from the member (HTTP status ${response.status})`, unavailable);
+  if (isMemberError(body)) throw callError(body.message, body.code, token);
+  throw invalidResponse(response);
 }
 
 /** Returns a function that sends range requests until `signal` is aborted. */
@@ -58,12 +62,25 @@ export async function* stream<Result>(
   requests: readonly object[],
   signal: AbortSignal,
 ): AsyncGenerator<Result> {
+  const { token } = session();
   const response = await send(path, requests.map((request) => JSON.stringify(request)).join('\n'), { signal });
-  for await (const line of linesOf(response)) {
-    const { result, error } = JSON.parse(line) as { result?: Result; error?: { message: string; code: number } };
-    if (error !== undefined) throw callError(error.message, error.code);
-    if (result !== undefined) yield result;
+  try {
+    for await (const line of linesOf(response)) {
+      const body = JSON.parse(line) as { result?: Result; error?: { message: string; code: number } };
+      const error = isMemberError(body) ? body : body.error;
+      if (error !== undefined) throw callError(error.message, error.code, token);
+      if (body.result !== undefined) yield body.result;
+    }
+  } catch (error) {
+    if (error instanceof GatewayError) throw error;
+    throw response.ok ? new GatewayError('the connection to the member broke', unavailable) : invalidResponse(response);
   }
+}
+
+/** Builds the error of a watch that the member canceled. Its reason carries no status code. */
+export function cancellationError(reason: string, token: string | undefined): GatewayError {
+  const message = reason.replace(/^rpc error: .*? desc = /, '');
+  return callError(message, message.endsWith('permission denied') ? permissionDenied : unavailable, token);
 }
 
 /** Checks whether a call failed because the user lacks a permission. */
@@ -79,7 +96,9 @@ async function send(path: string, body: string, { signal, seconds, isBoundedPage
   if (isBoundedPage) headers['Grpc-Metadata-Quorate-Bounded-Page'] = 'true';
   const request = { method: 'POST', headers, body, ...(signal && { signal }) };
   const response = await fetch(`v3/${path}`, request).catch((error: unknown) => {
-    throw signal?.aborted === true ? error : new GatewayError('this member is not responding', unavailable);
+    throw (error as Error).name === 'AbortError'
+      ? error
+      : new GatewayError('this member is not responding', unavailable);
   });
   if (isAccessRejection(response)) throw new PageRejectedError((await response.text()).trim());
   return response;
@@ -96,10 +115,16 @@ function isMemberError(body: unknown): body is { readonly message: string; reado
   return typeof message === 'string' && error === message && typeof code === 'number';
 }
 
-/** Builds the error of a failed call. An authentication error also logs the user out. */
-function callError(message: string, code: number): GatewayError {
-  if (code === unauthenticated || /user name is empty|auth store is old/.test(message)) loggedOut(true);
-  return new GatewayError(message.replace(/^etcdserver: /, ''), code);
+/** A proxy may have sent its own page, or the connection broke within the body. */
+function invalidResponse({ status }: Response): GatewayError {
+  return new GatewayError(`no valid response from the member (HTTP status ${status})`, unavailable);
+}
+
+/** Builds the error of a call that was sent with `token`. An authentication error also asks for a login. */
+function callError(message: string, code: number, token: string | undefined): GatewayError {
+  const reason = message.replace(/^etcdserver: /, '');
+  if (code === unauthenticated || loginErrors.has(reason)) tokenRejected(token);
+  return new GatewayError(reason, code);
 }
 
 async function* linesOf(response: Response): AsyncGenerator<string> {

@@ -63,9 +63,16 @@ test.each<[string, Respond]>([
 
 test.each<[string, Respond]>([
   ['permission denied', denial],
-  ['mvcc: database space exceeded', () => memberError(429, 8, 'etcdserver: mvcc: database space exceeded')],
-  ['unhealthy cluster', () => memberError(503, 14, 'etcdserver: unhealthy cluster')],
-  ['the key was modified by another client; reload it to see the change', conflictWith('other')],
+  [
+    'the store is full; the Cluster view shows how to free space',
+    () => memberError(429, 8, 'etcdserver: mvcc: database space exceeded'),
+  ],
+  [
+    'the change could cost the quorum, because a member is down or has only just connected',
+    () => memberError(503, 14, 'etcdserver: unhealthy cluster'),
+  ],
+  ['the key was modified by another client', conflictWith('other')],
+  ['the key was deleted by another client', conflictWith(undefined)],
 ])('reports "%s" as a rejection', async (reason, respond) => {
   serve(respond);
   expect(await failure(writeKey('k', 'v', 3))).toEqual({ isRejected: true, text: `Failed: ${reason}.` });
@@ -88,7 +95,7 @@ test('a rejected retry does not settle an earlier attempt', async () => {
 
 test('a timeout before the first change is a rejection', async () => {
   serve(timeout, timeout);
-  const rejected = { isRejected: true, text: 'Failed: context deadline exceeded.' };
+  const rejected = { isRejected: true, text: 'Failed: the cluster did not respond in time.' };
   expect([await failure(requestRun(queue)), await failure(retryDeadJobs(queue, () => {}))]).toEqual([
     rejected,
     rejected,
@@ -97,10 +104,10 @@ test('a timeout before the first change is a rejection', async () => {
 
 test.each<[RegExp, Respond[]]>([
   [/^Failed: permission denied/, [deadJobs(['a', 'b']), denial, denial]],
-  [/^Not confirmed: context deadline/, [deadJobs(['a', 'b']), denial, timeout]],
+  [/^Not confirmed: the cluster did not respond/, [deadJobs(['a', 'b']), denial, timeout]],
   [/^Incomplete: retried 1 job, .*denied\. The rest was rejected/, [deadJobs(['a', 'b']), denial, success]],
   [/^Incomplete: retried 1 job, .*More changes may have/, [deadJobs(['a', 'b']), timeout, success]],
-  [/^Incomplete: retried 1 job, .*deadline/, [deadJobs(['a'], true), success, timeout]],
+  [/^Incomplete: retried 1 job, .*in time/, [deadJobs(['a'], true), success, timeout]],
 ])('retrying all dead jobs accounts for every step: %s', async (text, responders) => {
   serve(...responders);
   expect((await failure(retryDeadJobs(queue, () => {}))).text).toMatch(text);
@@ -110,5 +117,5 @@ test('standby groups do not load without a quorum', async () => {
   const kvs = [{ key: btoa('standby/web/active/0'), value: btoa('{"name":"h1"}') }];
   const respond: Respond = ({ serializable }) => (serializable ? Response.json({ header, kvs }) : timeout());
   serve(respond, respond);
-  await expect(standbyGroups(new AbortController().signal)).rejects.toThrow('context deadline exceeded');
+  await expect(standbyGroups(new AbortController().signal)).rejects.toThrow('did not respond in time');
 });

@@ -3,6 +3,7 @@
  * it changed nothing. Every other error leaves its outcome unknown, including errors of the page itself.
  */
 import { GatewayError } from './gateway.ts';
+import { repeatErrors } from './member-errors.ts';
 
 /** The error of an action that changed nothing, such as a transaction whose comparison failed. */
 export class RejectedError extends Error {}
@@ -61,6 +62,11 @@ export function failureOf(error: unknown, { label, previous }: FailureContext): 
     const text = `This attempt had no effect: ${reason}. An earlier attempt may have been applied. ${advice}`;
     return { isRejected: false, text };
   }
+  // Browsers and proxies resend a request whose connection broke, without telling the page.
+  if (error instanceof GatewayError && repeatErrors.has(error.reason)) {
+    const text = `Rejected: ${reason}. If that is new, this request may have been applied and then resent.`;
+    return { isRejected: false, text };
+  }
   return { isRejected: true, text: `${label}: ${reason}.` };
 }
 
@@ -86,7 +92,7 @@ class IncompleteError extends Error {}
 
 function isRejection(error: unknown): boolean {
   if (error instanceof RejectedError) return true;
-  return error instanceof GatewayError && (rejectionCodes.has(error.code) || error.message === unhealthyText);
+  return error instanceof GatewayError && (rejectionCodes.has(error.code) || error.reason === unhealthyText);
 }
 
 function messageOf(error: unknown): string {

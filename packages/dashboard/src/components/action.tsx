@@ -1,12 +1,15 @@
 /**
  * The button and confirmation dialog of every action that changes something. The dialog explains
- * the effect and shows the equivalent command.
+ * the effect and shows the equivalent command. It belongs to the page instead of its button, so it
+ * stays open, with the action that the user chose, whatever happens to the view behind it.
  */
 import type { ComponentChildren, VNode } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { refresh } from '../live/poll.ts';
 import { marked } from '../text/visible.ts';
 import { FailureAlert, useFailure } from './failure.tsx';
+import { useSession } from './hooks.ts';
+import { Kept, useKept } from './kept.ts';
 import { announce } from './notices.tsx';
 import { Code } from './text.tsx';
 
@@ -48,50 +51,69 @@ interface ButtonProps {
   readonly isSmall?: boolean;
 }
 
-export function ActionButton({ action, onDone, label, isSmall = false }: ButtonProps): VNode {
-  const [isOpen, setOpen] = useState(false);
-  return (
-    <>
-      <button type="button" class={isSmall ? 'small' : ''} onClick={() => setOpen(true)}>
-        {marked(label ?? `${action.verb}…`)}
-      </button>
-      {isOpen && <ActionDialog action={action} onClose={() => setOpen(false)} {...(onDone && { onDone })} />}
-    </>
-  );
-}
-
-interface DialogProps {
+interface OpenDialog {
+  readonly id: number;
   readonly action: Action;
-  readonly onClose: () => void;
-  readonly onDone?: () => void;
+  readonly onDone: (() => void) | undefined;
+  readonly values: Values;
 }
 
-function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
-  const { title, verb, dismissal = 'Cancel', effect, fields = [], command, isDestructive = false, run } = action;
-  const [values, setValues] = useState<Values>(() =>
-    Object.fromEntries(fields.map((field) => [field.name, startOf(field)])),
+const openDialog = new Kept<OpenDialog | undefined>(
+  undefined,
+  (open) => open?.action.fields?.some((field) => open.values[field.name] !== startOf(field)) === true,
+);
+let lastId = 0;
+
+export function ActionButton({ action, onDone, label, isSmall = false }: ButtonProps): VNode {
+  const open = (): void => {
+    const values = Object.fromEntries((action.fields ?? []).map((field) => [field.name, startOf(field)]));
+    openDialog.set({ id: ++lastId, action, onDone, values });
+  };
+  return (
+    <button type="button" class={isSmall ? 'small' : ''} onClick={open}>
+      {marked(label ?? `${action.verb}…`)}
+    </button>
   );
+}
+
+/** Renders the open dialog. The page has one of these. */
+export function Dialogs(): VNode | null {
+  const open = useKept(openDialog);
+  return open === undefined ? null : <ActionDialog key={open.id} {...open} />;
+}
+
+function ActionDialog({ id, action, onDone, values }: OpenDialog): VNode | null {
+  const { title, verb, dismissal = 'Cancel', effect, fields = [], command, isDestructive = false, run } = action;
   const [progress, setProgress] = useState<string>();
   const [failure, reportError] = useFailure(title, 'Failed');
+  const { isLoginRequired } = useSession();
   const dialog = useRef<HTMLDialogElement>(null);
   // A modal dialog traps the focus and restores it when it closes.
-  useEffect(() => dialog.current?.showModal(), []);
+  useLayoutEffect(() => dialog.current?.showModal(), [isLoginRequired]);
+  const close = (): void => {
+    dialog.current?.close();
+    if (openDialog.value?.id === id) openDialog.set(undefined);
+  };
+  const setValue = (name: string, value: string): void =>
+    openDialog.set({ id, action, onDone, values: { ...openDialog.value?.values, [name]: value } });
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
     setProgress('Working…');
     try {
       announce(marked(await run(values, setProgress)));
-      dialog.current?.close();
+      close();
       onDone?.();
-      void refresh();
     } catch (reason) {
       reportError(reason);
     }
     setProgress(undefined);
+    void refresh();
   };
   const isBusy = progress !== undefined;
+  // It would block the login form.
+  if (isLoginRequired) return null;
   return (
-    <dialog ref={dialog} onClose={onClose} aria-labelledby="dialog-title">
+    <dialog ref={dialog} onClose={close} aria-labelledby="dialog-title">
       <form onSubmit={(event) => void submit(event)}>
         <h2 id="dialog-title">{marked(title)}</h2>
         {fields.map((field) => (
@@ -99,7 +121,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
             key={field.name}
             field={field}
             value={values[field.name] ?? ''}
-            onValue={(value) => setValues((old) => ({ ...old, [field.name]: value }))}
+            onValue={(value) => setValue(field.name, value)}
           />
         ))}
         <div class="effect">{effect(values)}</div>
@@ -107,7 +129,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
         <FailureAlert failure={isBusy ? undefined : failure} />
         <div class="buttons">
           <span role="status">{progress}</span>
-          <button type="button" onClick={() => dialog.current?.close()}>
+          <button type="button" onClick={close}>
             {isBusy ? 'Close' : dismissal}
           </button>
           <button type="submit" class={isDestructive ? 'danger' : 'main'} disabled={isBusy}>

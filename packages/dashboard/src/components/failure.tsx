@@ -1,15 +1,19 @@
 /** Keeps and shows the failure of a form that changes something. */
-import type { ComponentChildren, VNode } from 'preact';
+import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { type Failure, failureOf } from '../api/outcome.ts';
+import { failedWithoutLogin, session } from '../api/session.ts';
 import { marked } from '../text/visible.ts';
 import { announce } from './notices.tsx';
 
 /**
- * Returns the latest failure, and a function that reports an error. If the form has closed by then,
- * the failure appears as a notice that starts with `title`.
+ * Returns the latest failure, and functions that report an error and clear it. If the form has closed,
+ * a reported failure appears as a notice that starts with `title`.
  */
-export function useFailure(title: string, label: string): readonly [Failure | undefined, (error: unknown) => void] {
+export function useFailure(
+  title: string,
+  label: string,
+): readonly [Failure | undefined, (error: unknown) => void, () => void] {
   const [failure, setFailure] = useState<Failure>();
   const isOpen = useRef(true);
   useLayoutEffect(
@@ -20,25 +24,18 @@ export function useFailure(title: string, label: string): readonly [Failure | un
   );
   const report = (error: unknown): void => {
     const next = failureOf(error, { label, previous: failure });
+    const text = marked(`${title}. ${next.text}`);
+    if (session().isLoginRequired) failedWithoutLogin(text);
     if (isOpen.current) setFailure(next);
-    else announce(marked(`${title}. ${next.text}`));
+    else announce(text);
   };
-  return [failure, report];
+  return [failure, report, () => setFailure(undefined)];
 }
 
-interface AlertProps {
-  readonly failure: Failure | undefined;
-  readonly children?: ComponentChildren;
-}
-
-export function FailureAlert({ failure, children }: AlertProps): VNode {
+export function FailureAlert({ failure }: { readonly failure: Failure | undefined }): VNode {
   return (
     <div role="alert">
-      {failure !== undefined && (
-        <p class={failure.isRejected ? 'failure' : 'finding warning'}>
-          {failure.text} {children}
-        </p>
-      )}
+      {failure !== undefined && <p class={failure.isRejected ? 'failure' : 'finding warning'}>{failure.text}</p>}
     </div>
   );
 }

@@ -9,9 +9,7 @@ export function useLive(): Live {
 }
 
 export function useSession(): Session {
-  const [value, setValue] = useState(session);
-  useEffect(() => onSession(() => setValue(session())), []);
-  return value;
+  return useSource(onSession, session);
 }
 
 function useSource<T>(listen: (listener: () => void) => () => void, read: () => T): T {

@@ -6,15 +6,21 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ByteString } from '../text/bytes.ts';
 import { count, counted } from '../text/format.ts';
-import { type Piece, piecesOf, piecesOfBytes } from '../text/visible.ts';
+import { byteBoundary, type Piece, piecesOf, piecesOfBytes, textBoundary } from '../text/visible.ts';
+
+interface KeyProps {
+  readonly bytes: ByteString;
+  readonly max?: number;
+  /** The full size, if `bytes` is only the start. */
+  readonly sizeBytes?: number;
+}
 
 /** Renders a key or a name on one line. */
-export function Key({ bytes, max = 400 }: { readonly bytes: ByteString; readonly max?: number }): VNode {
-  const isTruncated = bytes.length > max;
+export function Key({ bytes, max = 400, sizeBytes = bytes.length }: KeyProps): VNode {
   return (
     <bdi class="key">
-      <Pieces pieces={piecesOfBytes(isTruncated ? bytes.slice(0, max) : bytes, true)} />
-      {isTruncated && <span class="muted"> … {counted(bytes.length, 'byte')}</span>}
+      <Pieces pieces={piecesOfBytes(bytes.slice(0, byteBoundary(bytes, max)), true)} />
+      {sizeBytes > max && <span class="muted"> … {counted(sizeBytes, 'byte')}</span>}
     </bdi>
   );
 }
@@ -23,7 +29,7 @@ export function Key({ bytes, max = 400 }: { readonly bytes: ByteString; readonly
 export function Text({ text, max = 400 }: { readonly text: string; readonly max?: number }): VNode {
   return (
     <bdi>
-      <Pieces pieces={piecesOf(text.slice(0, max), true)} />
+      <Pieces pieces={piecesOf(text.slice(0, textBoundary(text, max)), true)} />
       {text.length > max && <span class="muted"> … {counted(text.length, 'character')}</span>}
     </bdi>
   );
@@ -47,7 +53,7 @@ export function LongText({ text, label }: { readonly text: string; readonly labe
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to scroll it */}
       <section class="value" tabIndex={0} aria-label={label}>
         <pre>
-          <Pieces pieces={piecesOf(isTruncated ? text.slice(0, shownMax) : text, false)} />
+          <Pieces pieces={piecesOf(isTruncated ? text.slice(0, textBoundary(text, shownMax)) : text, false)} />
           {isTruncated && '…'}
         </pre>
       </section>

@@ -2,8 +2,8 @@
  * Reads the history of a key by watching from an old revision. It includes every version that has
  * not been compacted, and deletions, so deleted keys can be inspected too.
  */
-import { stream } from '../api/gateway.ts';
-import { numberOf, type WatchResponse } from '../api/messages.ts';
+import { changesAfter } from '../api/changes.ts';
+import { numberOf } from '../api/messages.ts';
 import { type ByteString, toBase64 } from '../text/bytes.ts';
 import { readKey, type Version, versionOf } from './version.ts';
 
@@ -18,6 +18,8 @@ export interface History {
   readonly changes: readonly Change[];
   /** The compaction revision. Older versions may have existed. */
   readonly compacted: number;
+  /** The history is complete up to this revision. */
+  readonly revision: number;
   /** True if older changes were omitted. */
   readonly isTruncated: boolean;
 }
@@ -32,25 +34,23 @@ export async function historyOf(key: ByteString, compacted: number, signal: Abor
   const first =
     compacted > 0 && !isTruncated ? await readKey(key, compacted, signal).catch(() => undefined) : undefined;
   const changes: Change[] = first === undefined ? [] : [{ revision: first.revision, version: first }];
-  const end = new AbortController();
-  const requests = [{ create_request: { key: toBase64(key), start_revision: from } }, { progress_request: {} }];
-  for await (const response of stream<WatchResponse>('watch', requests, AbortSignal.any([signal, end.signal]))) {
-    const { created, canceled, cancel_reason, compact_revision, events = [] } = response;
-    // A compaction ran since the revision was chosen.
-    if (canceled && compact_revision !== undefined) return historyOf(key, numberOf(compact_revision), signal);
-    if (canceled) throw new Error(cancel_reason ?? 'the member canceled the watch');
-    for (const { type, kv } of events) {
-      changes.push({ revision: numberOf(kv.mod_revision), version: type === 'DELETE' ? undefined : versionOf(kv) });
-    }
-    // The progress response arrives after all past events.
-    if (created !== true && events.length === 0) break;
+  return extendHistory(key, { changes, compacted, revision: from - 1, isTruncated }, signal);
+}
+
+/** Adds the changes since `history` was read. */
+export async function extendHistory(key: ByteString, history: History, signal: AbortSignal): Promise<History> {
+  let { changes, revision, isTruncated } = history;
+  for await (const batch of changesAfter({ key: toBase64(key) }, revision, signal)) {
+    if (batch.isCompacted) return historyOf(key, batch.revision + 1, signal);
+    const added = batch.events.map(({ type, kv }) => ({
+      revision: numberOf(kv.mod_revision),
+      version: type === 'DELETE' ? undefined : versionOf(kv),
+    }));
+    isTruncated ||= changes.length + added.length > changesMax;
+    changes = [...added.reverse(), ...changes].slice(0, changesMax);
+    revision = Math.max(revision, batch.revision);
   }
-  end.abort();
-  return {
-    changes: changes.toReversed().slice(0, changesMax),
-    compacted,
-    isTruncated: isTruncated || changes.length > changesMax,
-  };
+  return { ...history, changes, revision, isTruncated };
 }
 
 /** Finds the first revision at which the key had at least version `number`, by binary search. */

@@ -9,7 +9,7 @@ import {
   toBase64,
   toText,
 } from './bytes.ts';
-import { collapseUnchanged, diff } from './diff.ts';
+import { collapseUnchanged, comparableTexts, diff } from './diff.ts';
 import { size, span, time } from './format.ts';
 import { fromHex, hexLines, toHex } from './hex.ts';
 import { indented } from './json.ts';
@@ -59,8 +59,8 @@ test('diffs lines and collapses unchanged regions', () => {
   const before = ['a', 'b', 'c', 'd', 'e', 'f', 'g'].join('\n');
   const lines = diff(before, before.replace('b', 'B'));
   expect(lines.filter(({ kind }) => kind !== 'same')).toEqual([
-    { kind: 'removed', text: 'b' },
-    { kind: 'added', text: 'B' },
+    { kind: 'removed', text: 'b', differsAt: 0 },
+    { kind: 'added', text: 'B', differsAt: 0 },
   ]);
   expect(collapseUnchanged(lines).at(-1)).toBe(3);
   expect(diff('a\nb', 'b\nc').map(({ kind, text }) => `${kind} ${text}`)).toEqual(['removed a', 'same b', 'added c']);
@@ -72,6 +72,13 @@ test('finds two changes that are far apart, and replaces an unrelated long value
     diff(lines.join('\n'), after.join('\n')).filter(({ kind }) => kind !== 'same').length;
   expect(changed(['first', ...lines.slice(1, -1), 'last'])).toBe(4);
   expect(changed(lines.map((line) => `other ${line}`))).toBe(4_200);
+});
+
+test('indents JSON for a diff only if that hides no change of style', () => {
+  expect(comparableTexts('{"a": "x y"}', '{"a": 2}')).toEqual(['{\n  "a": "x y"\n}', '{\n  "a": 2\n}']);
+  for (const after of ['{"a": 1}', '{"a": 2}', '{"a":2}\n'])
+    expect(comparableTexts('{"a":1}', after)).toEqual(['{"a":1}', after]);
+  expect(comparableTexts('a', '\xff')).toEqual([hexLines('a'), hexLines('\xff')]);
 });
 
 test('formats sizes, latencies and durations compactly', () => {

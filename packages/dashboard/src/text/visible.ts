@@ -95,6 +95,17 @@ export function marked(text: string): string {
   return joined(piecesOf(text, true));
 }
 
+/** Moves a position in text back if it is inside a surrogate pair. */
+export function textBoundary(text: string, at: number): number {
+  return /[\udc00-\udfff]/.test(text.charAt(at)) ? at - 1 : at;
+}
+
+/** Moves a position in bytes back if it is inside a UTF-8 character. */
+export function byteBoundary(bytes: ByteString, at: number): number {
+  const start = [at, at - 1, at - 2, at - 3].find((i) => !/[\x80-\xbf]/.test(bytes.charAt(i)));
+  return start ?? at;
+}
+
 function joined(pieces: readonly Piece[]): string {
   return pieces.map(({ text, mark }) => mark ?? text).join('');
 }

@@ -3,7 +3,8 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
-import { useLiveRequest, useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
+import { useKept } from '../components/kept.ts';
 import { Loaded } from '../components/layout.tsx';
 import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
 import { Key } from '../components/text.tsx';
@@ -16,7 +17,7 @@ import { commandLine } from '../text/shell.ts';
 import { KeyHistory } from './key-history.tsx';
 import { revisionOf, stateText } from './key-url.ts';
 import { Value } from './value.tsx';
-import { ValueEditor } from './value-editor.tsx';
+import { drafts, ValueEditor } from './value-editor.tsx';
 
 interface DetailProps {
   readonly name: ByteString;
@@ -28,11 +29,14 @@ interface DetailProps {
 
 export function KeyDetail({ name, at, back }: DetailProps): VNode {
   const isNow = at === '';
-  const now = useRequest((signal) => readState(name, revisionOf(at), signal), []);
-  const [part, setPart] = useState<'value' | 'history' | 'edit'>('value');
-  const show = (next: typeof part): void => {
-    now.reload();
-    setPart(next);
+  // The end of an edit discards what was read, so that the next edit cannot start from the replaced version.
+  const [editCount, setEditCount] = useState(0);
+  const now = useLiveRequest((signal) => readState(name, revisionOf(at), signal), [editCount]);
+  const hasDraft = useKept(drafts).has(name) && isNow;
+  const [part, show] = useState<'value' | 'history' | 'edit'>(hasDraft ? 'edit' : 'value');
+  const endEdit = (): void => {
+    setEditCount(editCount + 1);
+    show('value');
   };
   return (
     <section class="detail" aria-label="Selected key">
@@ -51,17 +55,15 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
                   {one === 'value' ? 'Value' : 'History'}
                 </button>
               ))}
-              {isNow && found !== undefined && (
+              {isNow && (found !== undefined || hasDraft || part === 'edit') && (
                 <button type="button" aria-pressed={part === 'edit'} onClick={() => show('edit')}>
-                  Edit
+                  {hasDraft ? 'Edit (draft)' : 'Edit'}
                 </button>
               )}
               {isNow && found !== undefined && <ActionButton action={deletion(found)} onDone={() => show('history')} />}
             </div>
-            {part === 'history' && <KeyHistory name={name} newest={found?.revision} />}
-            {part === 'edit' && found !== undefined && (
-              <ValueEditor key={found.revision} version={found} onDone={() => show('value')} onReload={now.reload} />
-            )}
+            {part === 'history' && <KeyHistory name={name} />}
+            {part === 'edit' && <ValueEditor name={name} stored={found} onDone={endEdit} />}
             {part === 'value' && !isNow && <p class="past">As of {stateText(at)}:</p>}
             {part === 'value' &&
               (found === undefined ? <Missing isNow={isNow} isLater={isLater} /> : <Present version={found} />)}

@@ -1,30 +1,28 @@
 /** The history of a key, newest first, with a diff for each version. */
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
-import { useLive, useRequest } from '../components/hooks.ts';
+import { useRef, useState } from 'preact/hooks';
+import { type Action, ActionButton } from '../components/action.tsx';
+import { useLive, useLiveRequest } from '../components/hooks.ts';
 import { Loaded } from '../components/layout.tsx';
 import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
-import { Pieces } from '../components/text.tsx';
-import { type Change, type History, historyOf } from '../keys/history.ts';
-import type { Version } from '../keys/version.ts';
-import { type ByteString, toText } from '../text/bytes.ts';
-import { collapseUnchanged, type DiffLine, diff } from '../text/diff.ts';
+import { Key } from '../components/text.tsx';
+import { type Change, extendHistory, type History, historyOf } from '../keys/history.ts';
+import { type Version, writeKey } from '../keys/version.ts';
+import type { ByteString } from '../text/bytes.ts';
 import { count, counted, size } from '../text/format.ts';
-import { hexLines } from '../text/hex.ts';
-import { indented } from '../text/json.ts';
-import { piecesOf } from '../text/visible.ts';
 import { Value } from './value.tsx';
+import { ValueDiff } from './value-diff.tsx';
 
-interface HistoryProps {
-  readonly name: ByteString;
-  /** The key's latest revision. The history is reloaded when it changes. */
-  readonly newest: number | undefined;
-}
-
-export function KeyHistory({ name, newest }: HistoryProps): VNode {
+export function KeyHistory({ name }: { readonly name: ByteString }): VNode {
   const { latest } = useLive();
-  const compacted = latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0;
-  const history = useRequest((signal) => historyOf(name, Math.max(0, compacted), signal), [name, newest]);
+  const compacted = Math.max(0, latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0);
+  const known = useRef<History | undefined>(undefined);
+  const history = useLiveRequest(async (signal) => {
+    known.current = await (known.current === undefined
+      ? historyOf(name, compacted, signal)
+      : extendHistory(name, known.current, signal));
+    return known.current;
+  }, []);
   return <Loaded of={history}>{(found) => <Changes history={found} />}</Loaded>;
 }
 
@@ -38,7 +36,7 @@ function Changes({ history }: { readonly history: History }): VNode {
       {changes.length === 0 && <p class="empty">This key has no history.</p>}
       <ol class="history">
         {changes.slice(0, shown).map((change, i) => (
-          <Entry key={change.revision} change={change} before={changes[i + 1]} isNewest={i === 0} />
+          <Entry key={change.revision} change={change} before={changes[i + 1]} current={changes[0]!.version} />
         ))}
       </ol>
       {shown < changes.length && (
@@ -58,10 +56,11 @@ function Changes({ history }: { readonly history: History }): VNode {
 interface EntryProps {
   readonly change: Change;
   readonly before: Change | undefined;
-  readonly isNewest: boolean;
+  /** The key's latest version; undefined if it is deleted. */
+  readonly current: Version | undefined;
 }
 
-function Entry({ change: { revision, version }, before, isNewest }: EntryProps): VNode {
+function Entry({ change: { revision, version }, before, current }: EntryProps): VNode {
   const [isWhole, setWhole] = useState(false);
   const old = before?.version;
   const isSame = version !== undefined && version.value === old?.value;
@@ -69,7 +68,7 @@ function Entry({ change: { revision, version }, before, isNewest }: EntryProps):
     <li>
       <h3>
         {titleOf(version, old)} at revision {count(revision)}
-        {isNewest && version !== undefined && ' (current)'}
+        {revision === current?.revision && ' (current)'}
         <RevisionTime revision={revision} />
       </h3>
       {version !== undefined && !isSame && (
@@ -77,13 +76,16 @@ function Entry({ change: { revision, version }, before, isNewest }: EntryProps):
           {old === undefined || isWhole ? (
             <Value bytes={version.value} />
           ) : (
-            <Diff before={old.value} after={version.value} />
+            <ValueDiff before={old.value} after={version.value} />
           )}
-          {old !== undefined && (
-            <button type="button" class="small" aria-pressed={isWhole} onClick={() => setWhole(!isWhole)}>
-              Full value ({size(version.value.length)})
-            </button>
-          )}
+          <div class="actions">
+            {old !== undefined && (
+              <button type="button" class="small" aria-pressed={isWhole} onClick={() => setWhole(!isWhole)}>
+                Full value ({size(version.value.length)})
+              </button>
+            )}
+            {version.value !== current?.value && <ActionButton action={restoration(version, current)} isSmall />}
+          </div>
         </>
       )}
     </li>
@@ -97,42 +99,18 @@ function titleOf(version: Version | undefined, old: Version | undefined): string
   return old === undefined ? 'Written' : 'Modified';
 }
 
-const signs = { same: ' ', removed: '−', added: '+' } as const;
-const words = { same: '', removed: 'removed: ', added: 'added: ' } as const;
-const lineMax = 2_000;
-
-function Diff({ before, after }: { readonly before: ByteString; readonly after: ByteString }): VNode {
-  const lines = collapseUnchanged(diff(linesOf(before), linesOf(after)));
-  return (
-    <div class="diff">
-      {lines.map((line, i) =>
-        typeof line === 'number' ? (
-          <p key={i} class="muted">
-            {counted(line, 'unchanged line')}
-          </p>
-        ) : (
-          <Line key={i} line={line} />
-        ),
-      )}
-    </div>
-  );
-}
-
-function Line({ line: { kind, text } }: { readonly line: DiffLine }): VNode {
-  return (
-    <p class={kind}>
-      <span aria-hidden="true">{signs[kind]}</span>
-      <bdi>
-        <span class="visually-hidden">{words[kind]}</span>
-        <Pieces pieces={piecesOf(text.slice(0, lineMax), true)} />
-        {text.length > lineMax && <span class="muted">… {counted(text.length, 'character')}</span>}
-      </bdi>
-    </p>
-  );
-}
-
-/** Prepares a value for diffing: JSON is indented, and binary data becomes a hex dump. */
-function linesOf(bytes: ByteString): string {
-  const text = toText(bytes);
-  return text === undefined ? hexLines(bytes) : (indented(text) ?? text);
+function restoration({ key, value, revision }: Version, current: Version | undefined): Action {
+  return {
+    title: `Restore the value of revision ${count(revision)}`,
+    verb: 'Restore',
+    effect: () => (
+      <p>
+        This writes the exact bytes of that value ({size(value.length)}) to <Key bytes={key} />
+        {current === undefined
+          ? ', unless the key has been created again. The key gets no lease.'
+          : `, unless the key has changed since revision ${count(current.revision)}. The key keeps its lease.`}
+      </p>
+    ),
+    run: async () => `Restored at revision ${count(await writeKey(key, value, current?.revision ?? 0))}.`,
+  };
 }

@@ -4,6 +4,7 @@ import { useState } from 'preact/hooks';
 import { isDenied, rangeReader } from '../api/gateway.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
 import { useLiveRequest, useRequest, useSession } from '../components/hooks.ts';
+import { useKept } from '../components/kept.ts';
 import { Loaded } from '../components/layout.tsx';
 import { Key, Text } from '../components/text.tsx';
 import { type Child, firstChildrenOf } from '../keys/children.ts';
@@ -14,8 +15,9 @@ import { counted } from '../text/format.ts';
 import { commandLine } from '../text/shell.ts';
 import { KeyDetail } from './key-detail.tsx';
 import { KeySearch } from './key-search.tsx';
-import { filterOf, type KeyFilter, keysUrl, revisionOf } from './key-url.ts';
+import { filterOf, type KeyFilter, keysUrl, keyUrl, revisionOf } from './key-url.ts';
 import { ownRanges } from './permissions.ts';
+import { drafts } from './value-editor.tsx';
 
 const pageSize = 200;
 
@@ -26,6 +28,7 @@ export function KeysView({ query }: { readonly query: Query }): VNode {
   return (
     <>
       <KeySearch {...filter} selected={key} />
+      <Drafts selected={at === '' ? key : undefined} />
       <div class={`keys ${key === undefined ? '' : 'selected'}`}>
         <Listing key={`${prefix}\0${separator}\0${at}`} {...filter} selected={key} />
         {key !== undefined && <KeyDetail key={`${key}\0${at}`} name={key} at={at} back={keysUrl(filter)} />}
@@ -63,7 +66,10 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
           };
           return (
             <>
-              {list.length === 0 && <NoKeys {...{ prefix, separator, at }} />}
+              {list.length === 0 && (
+                <p class="empty">No keys {at === '' ? 'have this prefix' : 'had this prefix at that time'}.</p>
+              )}
+              {prefix !== '' && list[0]?.path !== prefix && <Lookup {...{ prefix, separator, at }} />}
               <ul class="tree">
                 {list.map((child) => (
                   <Entry
@@ -98,17 +104,30 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
   );
 }
 
-/** The empty state. It links to the prefix as a key, because a deleted key still has a history. */
-function NoKeys({ prefix, separator, at }: KeyFilter): VNode {
+/** Links to the prefix as a key, because a deleted key still has a history. */
+function Lookup({ prefix, separator, at }: KeyFilter): VNode {
   return (
-    <p class="empty">
-      No keys {at === '' ? 'have this prefix' : 'had this prefix at that time'}.{' '}
-      {prefix !== '' && (
-        <a href={keysUrl({ prefix, separator, at }, prefix)}>
-          Look up the key <Key bytes={prefix} />
-        </a>
-      )}
+    <p class="hint lookup">
+      <a href={keysUrl({ prefix, separator, at }, prefix)}>Look up a deleted key with exactly this name</a>
     </p>
+  );
+}
+
+/** Links to the keys with unsaved edits, other than the one that is open. */
+function Drafts({ selected }: { readonly selected: ByteString | undefined }): VNode {
+  const keys = [...useKept(drafts).keys()].filter((key) => key !== selected);
+  return (
+    <>
+      {keys.map((key) => (
+        <p key={key} class="finding warning">
+          You have an unsaved edit of{' '}
+          <a href={keyUrl(key)}>
+            <Key bytes={key} />
+          </a>
+          .
+        </p>
+      ))}
+    </>
   );
 }
 

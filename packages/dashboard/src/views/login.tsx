@@ -3,8 +3,11 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call } from '../api/gateway.ts';
 import { loggedIn } from '../api/session.ts';
+import { useSession } from '../components/hooks.ts';
+import { Text } from '../components/text.tsx';
 
 export function LoginView(): VNode {
+  const { user, failure } = useSession();
   const [error, setError] = useState<string>();
   const [isBusy, setBusy] = useState(false);
   const submit = async (event: SubmitEvent): Promise<void> => {
@@ -23,9 +26,24 @@ export function LoginView(): VNode {
   return (
     <form class="login" onSubmit={(event) => void submit(event)}>
       <h1>Log in</h1>
-      <p class="muted">
-        This cluster requires authentication. The dashboard has the permissions of the user you log in as.
-      </p>
+      {user === undefined ? (
+        <p class="muted">
+          This cluster requires authentication. The dashboard has the permissions of the user you log in as.
+        </p>
+      ) : (
+        <p>
+          Your login has expired, or was ended by a restart or by a change of users or roles. Log in as{' '}
+          <b>
+            <Text text={user} />
+          </b>{' '}
+          to continue with what you had open. Logging in as another user discards it.
+        </p>
+      )}
+      {failure !== undefined && (
+        <p class="failure" role="alert">
+          {failure}
+        </p>
+      )}
       <label>
         User
         <input name="name" required autocomplete="username" spellcheck={false} autocapitalize="off" />

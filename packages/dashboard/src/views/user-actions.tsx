@@ -1,5 +1,6 @@
 /** Actions that change users, roles and permissions. */
 import { call } from '../api/gateway.ts';
+import { RejectedError } from '../api/outcome.ts';
 import type { Action, Field } from '../components/action.tsx';
 import { fromText, prefixRange, toBase64 } from '../text/bytes.ts';
 import { commandLine } from '../text/shell.ts';
@@ -9,6 +10,14 @@ import { rangeOf, revokeCommand } from './permissions.ts';
 
 const nameField = (label: string): Field => ({ name: 'name', label });
 const passwordField: Field = { name: 'password', label: 'Password', kind: 'password' };
+/** The limit of bcrypt. The member's error for a longer password has a status that does not prove a rejection. */
+const passwordBytesMax = 72;
+
+function checkPassword(password = ''): string {
+  const { length } = fromText(password);
+  if (length <= passwordBytesMax) return password;
+  throw new RejectedError(`a password can have at most ${passwordBytesMax} bytes, but this one has ${length}`);
+}
 
 export const addUser: Action = {
   title: 'Add user',
@@ -17,7 +26,7 @@ export const addUser: Action = {
   effect: () => <p>A new user has no permissions until it is granted a role.</p>,
   command: ({ name = '' }) => commandLine('kvctl user add', fromText(name)),
   run: async ({ name, password }) => {
-    await call('auth/user/add', { name, password, options: { no_password: false } });
+    await call('auth/user/add', { name, password: checkPassword(password), options: { no_password: false } });
     return `Added user ${name}.`;
   },
 };
@@ -30,7 +39,7 @@ export function changePassword(user: string): Action {
     effect: () => <p>Clients can no longer log in with the old password.</p>,
     command: () => commandLine('kvctl user passwd', fromText(user)),
     run: async ({ password }) => {
-      await call('auth/user/changepw', { name: user, password });
+      await call('auth/user/changepw', { name: user, password: checkPassword(password) });
       return `Changed the password of ${user}.`;
     },
   };

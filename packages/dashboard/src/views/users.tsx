@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import { call, isDenied } from '../api/gateway.ts';
 import { ActionButton } from '../components/action.tsx';
-import { useRequest } from '../components/hooks.ts';
+import { useLiveRequest } from '../components/hooks.ts';
 import { Loaded, Section, Table, Tag } from '../components/layout.tsx';
 import { Key, Text } from '../components/text.tsx';
 import { type Permission, rangeOf } from './permissions.ts';
@@ -31,7 +31,7 @@ interface Found {
 }
 
 export function UsersView(): VNode {
-  const found = useRequest(find, []);
+  const found = useLiveRequest(find, [], 10_000);
   if (isDenied(found.error)) return <p class="empty">Viewing users and roles requires the root role.</p>;
   return (
     <Loaded of={found}>
@@ -44,10 +44,10 @@ export function UsersView(): VNode {
               <Tag kind="warning">Authentication is disabled</Tag>
             )}{' '}
             {isOn ? 'Clients must authenticate.' : 'Any client that can connect has full access.'}{' '}
-            <ActionButton action={isOn ? disableAuth : enableAuth} onDone={found.reload} isSmall />
+            <ActionButton action={isOn ? disableAuth : enableAuth} isSmall />
           </p>
-          <Users users={users} roles={roles} onDone={found.reload} />
-          <Roles roles={roles} onDone={found.reload} />
+          <Users users={users} roles={roles} />
+          <Roles roles={roles} />
         </>
       )}
     </Loaded>
@@ -77,15 +77,11 @@ async function find(signal: AbortSignal): Promise<Found> {
   };
 }
 
-interface UsersProps extends Pick<Found, 'users' | 'roles'> {
-  readonly onDone: () => void;
-}
-
-function Users({ users, roles, onDone }: UsersProps): VNode {
+function Users({ users, roles }: Pick<Found, 'users' | 'roles'>): VNode {
   // The root role can be granted even if it has not been created.
   const names = [...new Set([...roles.map(({ name }) => name), 'root'])];
   return (
-    <Section title="Users" actions={<ActionButton action={addUser} onDone={onDone} />}>
+    <Section title="Users" actions={<ActionButton action={addUser} />}>
       <Table
         label="Users"
         rows={users}
@@ -106,13 +102,7 @@ function Users({ users, roles, onDone }: UsersProps): VNode {
               <span class="actions">
                 {own.length === 0 && <span class="muted">none</span>}
                 {own.map((role) => (
-                  <ActionButton
-                    key={role}
-                    action={revokeRole(name, role)}
-                    label={`${role} ✕`}
-                    onDone={onDone}
-                    isSmall
-                  />
+                  <ActionButton key={role} action={revokeRole(name, role)} label={`${role} ✕`} isSmall />
                 ))}
               </span>
             ),
@@ -126,11 +116,10 @@ function Users({ users, roles, onDone }: UsersProps): VNode {
                     name,
                     names.filter((role) => !own.includes(role)),
                   )}
-                  onDone={onDone}
                   isSmall
                 />
-                <ActionButton action={changePassword(name)} onDone={onDone} isSmall />
-                <ActionButton action={deleteUser(name)} onDone={onDone} isSmall />
+                <ActionButton action={changePassword(name)} isSmall />
+                <ActionButton action={deleteUser(name)} isSmall />
               </span>
             ),
           },
@@ -142,9 +131,9 @@ function Users({ users, roles, onDone }: UsersProps): VNode {
 
 const verbs = { READ: 'read', WRITE: 'write', READWRITE: 'read and write' } as const;
 
-function Roles({ roles, onDone }: Omit<UsersProps, 'users'>): VNode {
+function Roles({ roles }: Pick<Found, 'roles'>): VNode {
   return (
-    <Section title="Roles" actions={<ActionButton action={addRole} onDone={onDone} />}>
+    <Section title="Roles" actions={<ActionButton action={addRole} />}>
       <Table
         label="Roles"
         rows={roles}
@@ -169,8 +158,7 @@ function Roles({ roles, onDone }: Omit<UsersProps, 'users'>): VNode {
                   {permissions.length === 0 && <li class="muted">none</li>}
                   {permissions.map((permission) => (
                     <li key={`${permission.key} ${permission.range_end}`}>
-                      <Allowed permission={permission} />{' '}
-                      <ActionButton action={revokeKeys(name, permission)} onDone={onDone} isSmall />
+                      <Allowed permission={permission} /> <ActionButton action={revokeKeys(name, permission)} isSmall />
                     </li>
                   ))}
                 </ul>
@@ -180,8 +168,8 @@ function Roles({ roles, onDone }: Omit<UsersProps, 'users'>): VNode {
             title: 'Actions',
             cell: ({ name }) => (
               <span class="actions">
-                {name !== 'root' && <ActionButton action={grantKeys(name)} onDone={onDone} isSmall />}
-                <ActionButton action={deleteRole(name)} onDone={onDone} isSmall />
+                {name !== 'root' && <ActionButton action={grantKeys(name)} isSmall />}
+                <ActionButton action={deleteRole(name)} isSmall />
               </span>
             ),
           },

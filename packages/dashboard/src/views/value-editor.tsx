@@ -1,48 +1,74 @@
 /**
- * The value editor. It saves only if the key has not changed since it was loaded. Values that a
+ * The value editor. It saves only if the key has not changed since the edit began. Values that a
  * text area would alter are edited as hex.
  */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { RejectedError } from '../api/outcome.ts';
 import { FailureAlert, useFailure } from '../components/failure.tsx';
+import { Kept } from '../components/kept.ts';
 import { announce } from '../components/notices.tsx';
 import { type Version, writeKey } from '../keys/version.ts';
+import { refresh } from '../live/poll.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { count } from '../text/format.ts';
 import { fromHex, toHex } from '../text/hex.ts';
 import { jsonErrorOf } from '../text/json.ts';
+import { ValueDiff } from './value-diff.tsx';
 
-interface EditorProps {
-  readonly version: Version;
-  readonly onDone: () => void;
-  /** Reloads the key, discarding the edits. */
-  readonly onReload: () => void;
+interface Draft {
+  /** The version that a save replaces; undefined if it creates the key. */
+  readonly base: Version | undefined;
+  readonly isText: boolean;
+  readonly text: string;
 }
 
-export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
-  const { key, value, revision } = version;
-  const isText = isEditable(toText(value));
-  const [text, setText] = useState(() => (isText ? toText(value)! : toHex(value)));
-  const [failure, reportError] = useFailure('Edit value', 'Not saved');
+/** The unsaved edits, by key. */
+export const drafts: Kept<ReadonlyMap<ByteString, Draft>> = new Kept<ReadonlyMap<ByteString, Draft>>(
+  new Map(),
+  ({ size }) => size > 0,
+);
+
+interface EditorProps {
+  readonly name: ByteString;
+  /** The key's latest version; undefined if it does not exist. */
+  readonly stored: Version | undefined;
+  readonly onDone: () => void;
+}
+
+export function ValueEditor({ name, stored, onDone }: EditorProps): VNode {
+  const [draft, setDraft] = useState(() => drafts.value.get(name) ?? draftOf(stored));
+  const { base, isText, text } = draft;
+  const [failure, reportError, clearFailure] = useFailure('Edit value', 'Not saved');
   const [isBusy, setBusy] = useState(false);
-  const wasJson = useMemo(() => isText && jsonErrorOf(toText(value)!) === undefined, [isText, value]);
+  const wasJson = useMemo(() => isText && jsonErrorOf(toText(base?.value ?? '') ?? '') === undefined, [isText, base]);
   const jsonError = wasJson ? jsonErrorOf(text) : undefined;
+  const edit = (next: Draft): void => {
+    setDraft(next);
+    keep(name, bytesOf(next) === next.base?.value ? undefined : next);
+  };
+  const accept = (): void => {
+    edit({ ...draft, base: stored });
+    clearFailure();
+  };
+  const close = (): void => {
+    keep(name, undefined);
+    onDone();
+  };
   const save = async (event: Event): Promise<void> => {
     event.preventDefault();
-    const bytes: ByteString | undefined = isText ? fromText(text) : fromHex(text);
-    if (bytes === undefined) {
-      reportError(new RejectedError('the value must consist of pairs of hex digits'));
-      return;
-    }
     setBusy(true);
     try {
-      announce(`Saved at revision ${count(await writeKey(key, bytes, revision))}.`);
-      onDone();
+      const bytes = bytesOf(draft);
+      if (bytes === undefined) throw new RejectedError('the value must consist of pairs of hex digits');
+      announce(`Saved at revision ${count(await writeKey(name, bytes, base?.revision ?? 0))}.`);
+      // The user may have left and continued the edit in a new editor.
+      if ((drafts.value.get(name) ?? draft) === draft) close();
     } catch (reason) {
       reportError(reason);
     }
     setBusy(false);
+    void refresh();
   };
   return (
     <form class="editor" onSubmit={(event) => void save(event)}>
@@ -51,12 +77,15 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
         <textarea
           rows={12}
           spellcheck={false}
+          readOnly={isBusy}
           value={text}
-          onInput={({ currentTarget }) => setText(currentTarget.value)}
+          onInput={({ currentTarget }) => edit({ ...draft, text: currentTarget.value })}
         />
       </label>
       <p class="muted">
-        The value is saved only if the key is still at revision {count(revision)}. The key keeps its lease.
+        {base === undefined
+          ? 'The key is created, without a lease, only if it still does not exist.'
+          : `The value is saved only if the key is still at revision ${count(base.revision)}. The key keeps its lease.`}
       </p>
       <div role="status">
         {jsonError !== undefined && (
@@ -66,13 +95,10 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
           </p>
         )}
       </div>
-      <FailureAlert failure={isBusy ? undefined : failure}>
-        <button type="button" class="small" onClick={onReload}>
-          Reload
-        </button>
-      </FailureAlert>
+      <FailureAlert failure={isBusy ? undefined : failure} />
+      {!isBusy && stored?.revision !== base?.revision && <Conflict {...{ base, stored }} onAccept={accept} />}
       <div class="buttons">
-        <button type="button" onClick={onDone}>
+        <button type="button" onClick={close}>
           Cancel
         </button>
         <button type="submit" class="main" disabled={isBusy}>
@@ -83,7 +109,43 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
   );
 }
 
-/** Checks that a text area would preserve the value. It normalizes line endings and drops NULs. */
-function isEditable(text: string | undefined): boolean {
-  return text !== undefined && !/[\0\r]/.test(text);
+interface ConflictProps {
+  readonly base: Version | undefined;
+  readonly stored: Version | undefined;
+  readonly onAccept: () => void;
+}
+
+function Conflict({ base, stored, onAccept }: ConflictProps): VNode {
+  return (
+    <article class="finding warning" aria-label="Conflict">
+      <p>
+        {stored === undefined
+          ? 'The key was deleted during your edit. To create it again, keep your text, and then save it.'
+          : `The key changed during your edit, at revision ${count(stored.revision)}. Copy what you need from the change, keep your text, and then save it.`}
+      </p>
+      {stored !== undefined && <ValueDiff before={base?.value ?? ''} after={stored.value} />}
+      <button type="button" class="small" onClick={onAccept}>
+        Keep my text
+      </button>
+    </article>
+  );
+}
+
+function draftOf(base: Version | undefined): Draft {
+  const value = base?.value ?? '';
+  const text = toText(value);
+  // A text area normalizes line endings and drops NULs.
+  const isText = text !== undefined && !/[\0\r]/.test(text);
+  return { base, isText, text: isText ? text : toHex(value) };
+}
+
+function bytesOf({ isText, text }: Draft): ByteString | undefined {
+  return isText ? fromText(text) : fromHex(text);
+}
+
+function keep(name: ByteString, draft: Draft | undefined): void {
+  const next = new Map(drafts.value);
+  if (draft === undefined) next.delete(name);
+  else next.set(name, draft);
+  drafts.set(next);
 }

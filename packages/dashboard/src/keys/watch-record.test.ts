@@ -1,0 +1,33 @@
+import { expect, test } from 'vitest';
+import type { Batch } from '../api/changes.ts';
+import { emptyRecord, withBatch } from './watch-record.ts';
+
+function batchOf(revision: number, values: readonly string[]): Batch {
+  const events = values.map((value) => ({ kv: { key: 'aw==', value: btoa(value), mod_revision: String(revision) } }));
+  return { events, revision, isCompacted: false };
+}
+
+test('keeps the latest events, and counts all of them', () => {
+  const values = Array.from({ length: 10_000 }, (_, i) => String(i));
+  const { events, total } = [batchOf(2, values), batchOf(3, ['last'])].reduce(withBatch, emptyRecord);
+  expect([total, events.length, events[0]?.preview, events.at(-1)?.preview]).toEqual([10_001, 10_000, '1', 'last']);
+});
+
+test('keeps the size of a value but only its start', () => {
+  const sizes = [0, 1, 2, 3, 5_000];
+  const values = sizes.map((size) => 'x'.repeat(size));
+  const { events } = withBatch(emptyRecord, batchOf(2, values));
+  expect(events.map(({ sizeBytes }) => sizeBytes)).toEqual(sizes);
+  expect(events.at(-1)?.preview).toHaveLength(123);
+});
+
+test('does not move back for a member that lags', () => {
+  const record = withBatch(emptyRecord, batchOf(9, ['a']));
+  expect(withBatch(record, batchOf(5, []))).toBe(record);
+});
+
+test('merges the oldest gaps instead of forgetting them', () => {
+  const batches = Array.from({ length: 12 }, (_, i) => ({ events: [], revision: 20 + 10 * i, isCompacted: true }));
+  const { gaps } = batches.reduce(withBatch, withBatch(emptyRecord, batchOf(10, [])));
+  expect([gaps.length, gaps[0], gaps.at(-1)]).toEqual([10, { first: 11, last: 40 }, { first: 121, last: 130 }]);
+});
