@@ -10,7 +10,7 @@ const wordsPerKey = 3;
 const free = 0;
 
 export class KeyTable {
-  #words = new Uint32Array(wordsPerKey * slotsMin);
+  #words = new Int32Array(wordsPerKey * slotsMin);
   /** 0 marks a free slot. */
   #numbers = new Float64Array(slotsMin);
   #used = 0;
@@ -18,19 +18,17 @@ export class KeyTable {
   /** Returns the previous number, or undefined for a new key. `number` must not be 0. */
   set(key: Key, number: number): number | undefined {
     if (4 * this.#used >= 3 * this.#numbers.length) this.#grow();
-    const digest = digestOf(key);
-    const slot = this.#find(digest[0]!, digest[1]!, digest[2]!);
+    const [a, b, c] = digestOf(key);
+    const slot = this.#find(a, b, c);
     const before = this.#numbers[slot]!;
-    this.#numbers[slot] = number;
+    this.#fill(slot, a, b, c, number);
     if (before !== free) return before;
     this.#used++;
-    this.#words.set(digest, wordsPerKey * slot);
     return undefined;
   }
 
   get(key: Key): number | undefined {
-    const digest = digestOf(key);
-    const number = this.#numbers[this.#find(digest[0]!, digest[1]!, digest[2]!)]!;
+    const number = this.#numbers[this.#find(...digestOf(key))]!;
     return number === free ? undefined : number;
   }
 
@@ -44,17 +42,25 @@ export class KeyTable {
     }
   }
 
+  #fill(slot: number, a: number, b: number, c: number, number: number): void {
+    const at = wordsPerKey * slot;
+    this.#words[at] = a;
+    this.#words[at + 1] = b;
+    this.#words[at + 2] = c;
+    this.#numbers[slot] = number;
+  }
+
   #grow(): void {
     const words = this.#words;
     const numbers = this.#numbers;
-    this.#words = new Uint32Array(2 * words.length);
+    this.#words = new Int32Array(2 * words.length);
     this.#numbers = new Float64Array(2 * numbers.length);
     for (let i = 0; i < numbers.length; i++) {
       if (numbers[i] === free) continue;
-      const at = wordsPerKey * i;
-      const slot = this.#find(words[at]!, words[at + 1]!, words[at + 2]!);
-      this.#words.set(words.subarray(at, at + wordsPerKey), wordsPerKey * slot);
-      this.#numbers[slot] = numbers[i]!;
+      const a = words[wordsPerKey * i]!;
+      const b = words[wordsPerKey * i + 1]!;
+      const c = words[wordsPerKey * i + 2]!;
+      this.#fill(this.#find(a, b, c), a, b, c, numbers[i]!);
     }
   }
 }
@@ -64,7 +70,13 @@ export function hashOf(value: Buffer): number {
   return hash('sha1', value, 'buffer').readUIntLE(0, 6) + 1;
 }
 
-function digestOf(key: Key): Uint32Array {
-  const digest = hash('sha1', key, 'buffer');
-  return Uint32Array.of(digest.readUInt32LE(0), digest.readUInt32LE(4), digest.readUInt32LE(8));
+function digestOf(key: Key): [number, number, number] {
+  // Allocating a Buffer for the digest would cost more than computing it.
+  const digest = hash('sha1', key, 'binary');
+  return [wordAt(digest, 0), wordAt(digest, 4), wordAt(digest, 8)];
+}
+
+function wordAt(bytes: string, at: number): number {
+  const low = bytes.charCodeAt(at) | (bytes.charCodeAt(at + 1) << 8);
+  return low | (bytes.charCodeAt(at + 2) << 16) | (bytes.charCodeAt(at + 3) << 24);
 }

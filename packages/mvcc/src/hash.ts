@@ -8,11 +8,11 @@
  * reproduced: if no key is live at the hashed revision, every row that compaction retains is
  * included.
  */
-import { type Clock, keyToBytes, nextTurn } from '@quorate/base';
+import { type Clock, nextTurn } from '@quorate/base';
 import { readKeyValueKey } from '@quorate/proto';
 import type { TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
-import type { StoredRow } from './row-checksum.ts';
+import { checksumOfRow, type StoredRow } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
 import type { Checksum, HashResult } from './types.ts';
 
@@ -43,7 +43,7 @@ export async function hashHistory(
   let hash = checksum(Buffer.from('key'), 0);
   const visit = (row: StoredRow): void => {
     if (row.main <= compactRevision && !isKept(index, row, keptAt)) return;
-    hash = checksum(row.record, checksum(keyToBytes(row.rowKey), hash));
+    hash = checksumOfRow(row.rowKey, row.record, checksum, hash);
   };
   for (const _ of rows.scan(Math.max(revision + 1, 0), slice, visit)) {
     await nextTurn(parts.clock);

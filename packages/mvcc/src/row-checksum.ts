@@ -18,6 +18,11 @@ import type { Checksum } from './types.ts';
 /** Size of the checksum that precedes the record. */
 export const checksumBytes = 4;
 
+/** A scratch buffer for each length up to that of a tombstone's row key. */
+const keyBuffers: readonly Buffer[] = Array.from({ length: revisionKeyLength + 2 }, (_, length) =>
+  Buffer.alloc(length),
+);
+
 /** A row whose checksum was verified. */
 export interface VerifiedRow extends Revision {
   readonly tombstone: boolean;
@@ -96,15 +101,22 @@ export function verifyChecksum({ key, value }: Row, checksum: Checksum): void {
 /** Returns whether a row's checksum is valid. */
 export function hasValidChecksum({ key, value }: Row, checksum: Checksum): boolean {
   if (value.length < checksumBytes) return false;
-  return value.readUInt32BE(0) === checksum(recordOf(value), checksum(Buffer.from(key, 'latin1'), 0)) >>> 0;
+  return value.readUInt32BE(0) === checksumOfRow(key, recordOf(value), checksum);
 }
 
 /** Builds the checksummed row for an encoded record under `key`, allocating from `slab`. */
 export function sealRecord(key: Key, record: Buffer, checksum: Checksum, slab: Slab): Buffer {
   const row = slab.allocate(checksumBytes + record.length);
-  row.writeUInt32BE(checksum(record, checksum(Buffer.from(key, 'latin1'), 0)) >>> 0, 0);
-  record.copy(row, checksumBytes);
+  row.writeUInt32BE(checksumOfRow(key, record, checksum), 0);
+  row.set(record, checksumBytes);
   return row;
+}
+
+/** Returns the checksum of `key` followed by `record`, continuing from `seed`. */
+export function checksumOfRow(key: Key, record: Buffer, checksum: Checksum, seed = 0): number {
+  const keyBytes = keyBuffers[key.length] ?? Buffer.allocUnsafe(key.length);
+  for (let i = 0; i < key.length; i++) keyBytes[i] = key.charCodeAt(i);
+  return checksum(record, checksum(keyBytes, seed)) >>> 0;
 }
 
 /** Returns a view of the record in a row. */

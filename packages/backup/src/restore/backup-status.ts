@@ -2,7 +2,7 @@
 
 import { buckets } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
-import { compactionMarks, decodeMark, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
+import { checksumOfRow, compactionMarks, decodeMark, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
 import { readKeyValueKey } from '@quorate/proto';
 import { type Checksum, commonVersion, type SnapshotRow } from '@quorate/server';
 import type { BoltRow } from '@quorate/snapshot';
@@ -61,7 +61,7 @@ async function etcdFileStatus(file: DiskFile, checksum: Checksum): Promise<Backu
   const sizeBytes = await eachPage(file, checksum, (name, rows, isFirst) => {
     if (isFirst) hash = checksum(Buffer.from(name, 'latin1'), hash);
     for (const row of rows) {
-      hash = checksum(row.value, checksum(Buffer.from(row.key, 'latin1'), hash));
+      hash = checksumOfRow(row.key, row.value, checksum, hash);
       if (name === buckets.key.name) seeVersion(row);
       if (name === buckets.meta.name && row.key === 'storageVersion') version = row.value.toString();
     }
@@ -77,8 +77,7 @@ async function streamStatus(file: DiskFile, checksum: Checksum): Promise<BackupS
     totalKey += rows.length;
     for (const row of rows) {
       hash = checksum(Buffer.from(row.bucket.name, 'latin1'), hash);
-      hash = checksum(Buffer.from(row.key, 'latin1'), hash);
-      hash = checksum(row.value, hash);
+      hash = checksumOfRow(row.key, row.value, checksum, hash);
       revision.see(row);
     }
   };

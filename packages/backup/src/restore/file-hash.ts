@@ -6,7 +6,14 @@
 
 import { buckets, type Row } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
-import { compactionMarks, decodeMark, type HashResult, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
+import {
+  checksumOfRow,
+  compactionMarks,
+  decodeMark,
+  type HashResult,
+  isTombstoneKey,
+  parseRowKey,
+} from '@quorate/mvcc';
 import { readKeyValueKey } from '@quorate/proto';
 import type { Checksum } from '@quorate/server';
 import { hasTrailer } from '@quorate/snapshot/trailer';
@@ -59,7 +66,7 @@ async function hashFile(file: DiskFile, revision: number, checksum: Checksum): P
     for (const { key, value } of rows) {
       const { main } = parseRowKey(key);
       const isRetained = live.isLive(position++) || main > compactRevision;
-      if (isRetained && main <= hashRevision) hash = checksum(value, checksum(Buffer.from(key, 'latin1'), hash));
+      if (isRetained && main <= hashRevision) hash = checksumOfRow(key, value, checksum, hash);
     }
   });
   return { hash: hash >>> 0, hashRevision, compactRevision };

@@ -139,7 +139,8 @@ export class BoltFile {
   async #read(id: number, seen: Uint8Array): Promise<Buffer> {
     const { pageCount } = this.#meta;
     if (id < 2 || id >= pageCount) throw corrupt(id, 'outside of the file');
-    const header = readHeader(await this.#pages.read(id, 1));
+    const first = await this.#pages.read(id, 1);
+    const header = readHeader(first);
     if (header.id !== id) throw corrupt(id, `its header has page ID ${header.id}`);
     const pages = header.overflow + 1;
     if (id + pages > pageCount) throw corrupt(id, 'it extends beyond the end of the file');
@@ -149,7 +150,7 @@ export class BoltFile {
       if ((seen[page >>> 3]! & bit) !== 0) throw corrupt(page, 'it is referenced twice');
       seen[page >>> 3]! |= bit;
     }
-    return this.#pages.read(id, pages);
+    return pages === 1 ? first : this.#pages.read(id, pages);
   }
 }
 
@@ -199,7 +200,9 @@ function branchElements(page: Buffer, id: number): { key: Key; page: number }[] 
 function elementsOf<T>(page: Buffer, id: number, read: (at: number) => T): T[] {
   const { count } = readHeader(page);
   if (headerBytes + count * elementBytes > page.length) throw corrupt(id, 'its row count exceeds its capacity');
-  return Array.from({ length: count }, (_, i) => read(headerBytes + i * elementBytes));
+  const elements: T[] = [];
+  for (let i = 0; i < count; i++) elements.push(read(headerBytes + i * elementBytes));
+  return elements;
 }
 
 /**
