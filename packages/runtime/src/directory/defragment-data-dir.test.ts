@@ -61,7 +61,7 @@ test.each(['defragAfterCopy', 'defragBeforeRename', 'defragAfterRename'])(
       meter: silentMeter,
       crash: { ...noCrashPoints, hit },
     };
-    await expect(defragmentClosedStore(options, 'db', nodeClock)).rejects.toThrow('crashed');
+    await expect(defragmentClosedStore(options, 'db')).rejects.toThrow('crashed');
     const again = await openStore();
     expect(again.range(buckets.key, { from: '' })).toEqual(rows);
     expect((await readdir(dataDir)).sort()).toEqual(['db', 'db-lock']);

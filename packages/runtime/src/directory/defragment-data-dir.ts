@@ -2,7 +2,7 @@
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Defragmentation, defragmentClosedStore, lmdbBackendFactory } from '@quorate/backend';
-import { type Clock, type Logger, noCrashPoints, StorageError, silentMeter } from '@quorate/base';
+import { type Logger, noCrashPoints, StorageError, silentMeter } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import { chownAll } from './chown.ts';
 import { acquireExistingDataDir } from './data-dir.ts';
@@ -14,14 +14,6 @@ export interface DefragmentDataDirOptions {
 
 /** File name of a member's store. */
 const storeName = 'db';
-
-/** Skips the throttling pauses, because no member is competing for the disk. */
-const eagerClock: Clock = {
-  nowMs: () => nodeClock.nowMs(),
-  wallMs: () => nodeClock.wallMs(),
-  after: (_delayMs, run) => nodeClock.after(0, run),
-  soon: (run) => nodeClock.soon(run),
-};
 
 /**
  * Defragments the store while holding the directory lock, and preserves the file owner even when
@@ -37,7 +29,7 @@ export async function defragmentDataDir({ dataDir, logger }: DefragmentDataDirOp
     }
     const owner = await owned.pinned.use((root) => stat(join(root, storeName)));
     try {
-      return await defragmentClosedStore(options, storeName, eagerClock);
+      return await defragmentClosedStore(options, storeName);
     } finally {
       await owned.pinned.use((root) => chownAll(owner, [join(root, storeName), join(root, `${storeName}-lock`)]));
     }
