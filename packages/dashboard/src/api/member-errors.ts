@@ -42,6 +42,7 @@ const otherErrors: ReadonlyMap<string, string> = new Map([
   ['can only promote a learner member which is in sync with leader', 'the learner has not caught up with the leader'],
   ['re-configuration failed due to not enough started members', 'too few members would be running for a quorum'],
   ['unhealthy cluster', 'the change could cost the quorum, because a member is down or has only just connected'],
+  ['rpc not supported for learner', 'this member is a learner; use the dashboard of a voting member'],
   ['no leader', 'the cluster has no leader'],
   ['context deadline exceeded', timedOut],
   ['request timed out', timedOut],

@@ -2,6 +2,7 @@
 import type { VNode } from 'preact';
 import { retentionMs } from '../live/poll.ts';
 import type { DataPoint, Series } from '../live/statistics.ts';
+import { clock } from '../text/format.ts';
 
 interface Line {
   readonly series: Series;
@@ -59,8 +60,8 @@ export function Chart({ title, lines, points, format, isBytes = false }: ChartPr
           ))}
         </svg>
         <span class="times">
-          <span>{minutes} min ago</span>
-          <span>now</span>
+          <span>{clock(new Date(endMs - 60_000 * minutes))}</span>
+          <span>{clock(new Date(endMs))}</span>
         </span>
       </div>
     </figure>

@@ -12,14 +12,18 @@ export interface Child {
   /** The full key, or the common prefix of the folder's keys. */
   readonly path: ByteString;
   readonly isFolder: boolean;
-  /** The key itself or the first key in the folder, without its value. */
-  readonly first: KeyValue;
 }
 
 export interface Children {
   /** The prefix that was listed. */
   readonly prefix: ByteString;
   readonly list: readonly Child[];
+  /** Start key of the next page; undefined on the last page. */
+  readonly next: ByteString | undefined;
+}
+
+export interface Page<Item> {
+  readonly items: readonly Item[];
   /** Start key of the next page; undefined on the last page. */
   readonly next: ByteString | undefined;
 }
@@ -75,11 +79,11 @@ export async function firstChildrenOf(
   return isRoot ? childrenOf({ ...options, prefix: separator }, listedMax, readRange) : found;
 }
 
-function childOf(first: KeyValue, prefix: ByteString, separator: ByteString): Child {
-  const path = fromBase64(first.key);
+function childOf({ key }: KeyValue, prefix: ByteString, separator: ByteString): Child {
+  const path = fromBase64(key);
   const at = separator === '' ? -1 : path.indexOf(separator, prefix.length);
-  if (at === -1) return { path, isFolder: false, first };
-  return { path: path.slice(0, at + separator.length), isFolder: true, first };
+  if (at === -1) return { path, isFolder: false };
+  return { path: path.slice(0, at + separator.length), isFolder: true };
 }
 
 /** Returns the first possible key after a folder, or undefined if it is outside the prefix. */

@@ -2,7 +2,8 @@
 import { rangeReader } from '../api/gateway.ts';
 import { type KeyValue, numberOf } from '../api/messages.ts';
 import { type ByteString, fromBase64 } from '../text/bytes.ts';
-import { type JobRecord, jobPageSize, type Page, type QueueLocation, recordOf } from './queues.ts';
+import type { Page } from './children.ts';
+import { type JobRecord, jobPageSize, type QueueLocation, recordOf } from './queues.ts';
 
 /** The end of a page. Jobs that died in one revision are sorted by key. */
 interface Cursor {

@@ -1,125 +1,69 @@
 /**
- * Estimates which folders and keys use the most space. Exact sizes would require reading every
- * value, so it samples the version counts of each folder's first keys and the size of one value.
+ * Measures which prefixes use the most space, by reading every value. The member sends one bounded
+ * page at a time, so it keeps serving other calls.
  */
-import { type KeyValue, numberOf } from '../api/messages.ts';
-import { type ByteString, fromBase64, prefixRange, toBase64 } from '../text/bytes.ts';
-import { childrenOf, firstChildrenOf, type RangeReader } from './children.ts';
+import { changesAfter } from '../api/changes.ts';
+import { call } from '../api/gateway.ts';
+import { type KeyValue, numberOf, type RangeResponse } from '../api/messages.ts';
+import { fromBase64, prefixRange, toBase64 } from '../text/bytes.ts';
+import { PrefixSizes, type Ranking } from './prefix-sizes.ts';
 
-export interface Usage {
-  /** The full key, or the common prefix of the folder's keys. */
-  readonly path: ByteString;
-  readonly isFolder: boolean;
-  /** True if some keys of this folder are listed separately. */
-  readonly isRest?: boolean;
-  readonly keys: number;
-  /** Mean number of stored versions per sampled key, including the current one. */
-  readonly versions: number;
-  /** Size of one sampled value. */
-  readonly valueBytes: number;
-  /** Estimated total size. */
-  readonly bytes: number;
+export interface MeasureOptions {
+  readonly signal: AbortSignal;
+  /** Receives the number of keys or revisions that have been read, and their total. */
+  readonly onProgress: (done: number, total: number) => void;
 }
 
-export interface Largest {
-  /** Sorted by size, largest first. */
-  readonly entries: readonly Usage[];
-  /** False if some folders or keys were not examined. */
-  readonly isComplete: boolean;
-}
+const pageKeysMax = 1_000;
+const pageTargetBytes = 512 * 1024;
 
-/** An entry whose value size has not been sampled yet. */
-interface Unsampled extends Pick<Usage, 'path' | 'isFolder' | 'isRest' | 'keys' | 'versions'> {
-  /** The key whose value is sampled. */
-  readonly example: ByteString;
-}
-
-const separator = '/';
-const examinedMax = 100;
-const sampled = 100;
-const readMax = 20;
-/** Minimum number of versions for a key to be listed separately from its folder. */
-const hotKeyVersionsMin = 10;
-
-/** Returns the largest entries under `prefix`. `compacted` is the compaction revision. */
-export async function largest(readRange: RangeReader, compacted: number, prefix: ByteString = ''): Promise<Largest> {
-  const { list, next } = await firstChildrenOf({ prefix, separator }, examinedMax, readRange);
-  const unsampled: Unsampled[] = [];
-  for (const { path, isFolder, first } of list) {
-    unsampled.push(...(isFolder ? await usageOfFolder(path, compacted, readRange) : [usageOfKey(first, compacted)]));
+/** Measures the current keys and values. Each page is read at the latest revision, so a compaction does not matter. */
+export async function measureKeys({ signal, onProgress }: MeasureOptions): Promise<Ranking> {
+  const sizes = new PrefixSizes();
+  let range = prefixRange('');
+  for (let done = 0, limit = 1; ; ) {
+    const request = { ...range, limit, serializable: true };
+    // The limit follows the sizes so far. If the values suddenly get larger, the member ends the page early.
+    const page = await call<RangeResponse>('kv/range', request, { signal, seconds: 60, isBoundedPage: true });
+    const { kvs = [], count, more } = page;
+    const bytes = addAll(sizes, kvs);
+    if (!more) return sizes.ranking();
+    onProgress(done + kvs.length, done + numberOf(count));
+    done += kvs.length;
+    limit = Math.min(pageKeysMax, 2 * limit, Math.ceil((kvs.length * pageTargetBytes) / bytes));
+    range = { ...range, key: toBase64(`${fromBase64(kvs.at(-1)!.key)}\0`) };
   }
-  const most = unsampled.toSorted((a, b) => b.keys * b.versions - a.keys * a.versions).slice(0, readMax);
-  const entries: Usage[] = [];
-  for (const entry of most) entries.push(await withSize(entry, readRange));
-  const found = { entries: sorted(entries), isComplete: next === undefined && most.length === unsampled.length };
-  return expandDominantFolder(found, compacted, readRange);
 }
 
 /**
- * Replaces a folder that uses at least half of the space with its contents, if it has subfolders.
+ * Measures every value that was written after revision `compacted`, even if it has been overwritten
+ * or deleted. `latest` is a recent revision, for the progress.
  */
-async function expandDominantFolder(
-  { entries, isComplete }: Largest,
+export async function measureWrites(
   compacted: number,
-  readRange: RangeReader,
-): Promise<Largest> {
-  const [top] = entries;
-  const all = entries.reduce((sum, { bytes }) => sum + bytes, 0);
-  if (!top?.isFolder || top.bytes < all / 2) return { entries, isComplete };
-  const { list } = await childrenOf({ prefix: top.path, separator }, examinedMax, readRange);
-  if (!list.some(({ isFolder }) => isFolder)) return { entries, isComplete };
-  const inside = await largest(readRange, compacted, top.path);
-  const others = entries.filter(({ path }) => !path.startsWith(top.path));
-  return { entries: sorted([...inside.entries, ...others]), isComplete: isComplete && inside.isComplete };
+  latest: number,
+  { signal, onProgress }: MeasureOptions,
+): Promise<Ranking> {
+  const sizes = new PrefixSizes();
+  // Deletions take little space, but one of them can have a million events.
+  const puts = { ...prefixRange(''), filters: ['NODELETE'] };
+  for await (const { events, revision, isCompacted } of changesAfter(puts, compacted, signal)) {
+    if (isCompacted) throw new Error('the history was compacted during the measurement');
+    const kvs = events.map(({ kv }) => kv);
+    addAll(sizes, kvs);
+    onProgress(revision - compacted, Math.max(revision, latest) - compacted);
+  }
+  return sizes.ranking();
 }
 
-async function usageOfFolder(
-  path: ByteString,
-  compacted: number,
-  readRange: RangeReader,
-): Promise<readonly Unsampled[]> {
-  const { kvs = [], count } = await readRange({
-    ...prefixRange(path),
-    limit: sampled,
-    keys_only: true,
-    serializable: true,
-  });
-  const keys = kvs.map((kv) => usageOfKey(kv, compacted)).toSorted((a, b) => b.versions - a.versions);
-  const all = versionsOf(keys);
-  const isHot = ({ versions }: Unsampled): boolean =>
-    keys.length === 1 || (versions >= hotKeyVersionsMin && versions >= all / 4);
-  const others = keys.filter((key) => !isHot(key));
-  const hot = keys.filter(isHot);
-  const [first] = others;
-  if (first === undefined) return hot;
-  const versions = versionsOf(others) / others.length;
-  const keysLeft = numberOf(count) - hot.length;
-  const rest = { path, isFolder: true, isRest: hot.length > 0, keys: keysLeft, versions, example: first.path };
-  return [...hot, rest];
-}
-
-function versionsOf(entries: readonly Unsampled[]): number {
-  return entries.reduce((sum, { versions }) => sum + versions, 0);
-}
-
-function usageOfKey(kv: KeyValue, compacted: number): Unsampled {
-  const path = fromBase64(kv.key);
-  return { path, isFolder: false, keys: 1, versions: keptVersions(kv, compacted), example: path };
-}
-
-/** Estimates how many versions survived compaction, assuming evenly spaced writes. */
-function keptVersions({ version, create_revision, mod_revision }: KeyValue, compacted: number): number {
-  const [written, created, last] = [numberOf(version), numberOf(create_revision), numberOf(mod_revision)];
-  if (compacted < created || written <= 1) return written;
-  return 1 + ((written - 1) * Math.max(0, last - compacted)) / (last - created);
-}
-
-async function withSize({ example, ...entry }: Unsampled, readRange: RangeReader): Promise<Usage> {
-  const { kvs: [found] = [] } = await readRange({ key: toBase64(example), serializable: true });
-  const valueBytes = fromBase64(found?.value ?? '').length;
-  return { ...entry, valueBytes, bytes: entry.keys * entry.versions * (example.length + valueBytes) };
-}
-
-function sorted(entries: readonly Usage[]): readonly Usage[] {
-  return entries.toSorted((a, b) => b.bytes - a.bytes);
+/** Returns the total size of the key-values. */
+function addAll(sizes: PrefixSizes, kvs: readonly KeyValue[]): number {
+  let totalBytes = 0;
+  for (const kv of kvs) {
+    const key = fromBase64(kv.key);
+    const bytes = key.length + fromBase64(kv.value).length;
+    sizes.add(key, bytes);
+    totalBytes += bytes;
+  }
+  return totalBytes;
 }

@@ -1,5 +1,5 @@
 /** Reads leases with their keys, and finds the locks and elections among those keys. */
-import { call } from '../api/gateway.ts';
+import { call, isDenied } from '../api/gateway.ts';
 import { type LeaseResponse, numberOf } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange } from '../text/bytes.ts';
 import type { RangeReader } from './children.ts';
@@ -10,10 +10,11 @@ export interface Lease {
   /** Remaining and granted TTL, in seconds. */
   readonly left: number;
   readonly granted: number;
-  readonly keys: readonly ByteString[];
+  /** Sorted. Undefined if the user cannot read all of them. */
+  readonly keys: readonly ByteString[] | undefined;
 }
 
-/** Returns the IDs of all leases. */
+/** Returns the IDs of all leases. It is denied unless the user can read all of their keys. */
 export async function leaseIds(signal: AbortSignal): Promise<readonly string[]> {
   const { leases = [] } = await call<{ leases?: readonly { ID: string }[] }>('lease/leases', {}, { signal });
   return leases.map(({ ID }) => ID);
@@ -40,14 +41,16 @@ export async function readLeases(ids: readonly string[], signal: AbortSignal): P
   return found.filter((lease) => lease !== undefined);
 }
 
-async function readLease(id: string, signal: AbortSignal): Promise<Lease | undefined> {
-  const {
-    TTL,
-    grantedTTL,
-    keys = [],
-  } = await call<LeaseResponse>('lease/timetolive', { ID: id, keys: true }, { signal });
-  if (numberOf(grantedTTL) === 0) return undefined;
-  return { id, left: numberOf(TTL), granted: numberOf(grantedTTL), keys: keys.map(fromBase64) };
+/** Returns undefined if the lease has expired or was revoked. */
+export async function readLease(id: string, signal: AbortSignal): Promise<Lease | undefined> {
+  const read = async (withKeys: boolean): Promise<Lease | undefined> => {
+    const request = { ID: id, keys: withKeys };
+    const { TTL, grantedTTL, keys = [] } = await call<LeaseResponse>('lease/timetolive', request, { signal });
+    if (numberOf(grantedTTL) === 0) return undefined;
+    const times = { left: numberOf(TTL), granted: numberOf(grantedTTL) };
+    return { id, ...times, keys: withKeys ? keys.map(fromBase64).sort() : undefined };
+  };
+  return read(true).catch((error: unknown) => (isDenied(error) ? read(false) : Promise.reject(error)));
 }
 
 /** A client that holds a lock, leads an election, or waits to do so. */
@@ -65,6 +68,10 @@ export interface WaitQueue {
   readonly name: ByteString;
   /** The holder, followed by the waiters in order. */
   readonly contenders: readonly Contender[];
+  /** The number of waiters, including those beyond `contenders`. */
+  readonly waiterCount: number;
+  /** True if there may be more waiters than that. */
+  readonly isLowerBound: boolean;
 }
 
 /**
@@ -77,35 +84,42 @@ export function isProcessName(value: ByteString): boolean {
   return lockOwner.test(value);
 }
 
-export function isElection({ contenders }: WaitQueue): boolean {
+export function isElection({ contenders }: Pick<WaitQueue, 'contenders'>): boolean {
   return contenders.some(({ version: { value } }) => value !== '' && !isProcessName(value));
 }
 
 /** Maximum number of locks and elections to read. One lease may have a thousand. */
 export const queuesMax = 1_000;
+/** Maximum number of contenders of one name to list, and to count. */
+const listedMax = 100;
+const countedMax = 10_000;
 
 /**
  * Finds locks and elections by their keys. With any etcd client, such a key ends with the ID of its
  * lease.
  */
 export async function waitQueuesOf(leases: readonly Lease[], readRange: RangeReader): Promise<readonly WaitQueue[]> {
-  const names = new Set(leases.flatMap((lease) => lease.keys.flatMap((key) => contendedName(key, lease.id) ?? [])));
+  const names = new Set(
+    leases.flatMap((lease) => lease.keys?.flatMap((key) => contendedName(key, lease.id) ?? []) ?? []),
+  );
   const byId = new Map(leases.map((lease) => [lease.id, usageOf(lease)]));
   const queues: WaitQueue[] = [];
   for (const name of [...names].toSorted().slice(0, queuesMax)) {
-    const request = {
-      ...prefixRange(`${name}/`),
-      limit: 100,
-      sort_target: 'CREATE',
-      sort_order: 'ASCEND',
-      serializable: true,
+    const read = async (options: object): Promise<{ versions: readonly Version[]; more: boolean }> => {
+      const { kvs = [], more = false } = await readRange({
+        ...prefixRange(`${name}/`),
+        serializable: true,
+        ...options,
+      });
+      // The range may include other keys, such as those of a lock with a longer name.
+      return { versions: kvs.map(versionOf).filter(({ key, lease }) => contendedName(key, lease) === name), more };
     };
-    const { kvs = [] } = await readRange(request);
-    const contenders = kvs
-      .map(versionOf)
-      .filter(({ key, lease }) => contendedName(key, lease) === name)
-      .map((version) => ({ version, ...(byId.get(version.lease) ?? unknownUsage) }));
-    if (contenders.length > 0) queues.push({ name, contenders });
+    const listed = await read({ limit: listedMax, sort_target: 'CREATE', sort_order: 'ASCEND' });
+    if (listed.versions.length === 0) continue;
+    const all = listed.more ? await read({ limit: countedMax, keys_only: true }) : listed;
+    const contenders = listed.versions.map((version) => ({ version, ...(byId.get(version.lease) ?? unknownUsage) }));
+    const waiterCount = Math.max(all.versions.length, contenders.length) - 1;
+    queues.push({ name, contenders, waiterCount, isLowerBound: all.more });
   }
   return queues;
 }
@@ -123,6 +137,7 @@ const unknownUsage: LeaseUsage = { lease: undefined, others: [], sharesLease: fa
 
 function usageOf(lease: Lease): LeaseUsage {
   // Keys of other locks and elections do not help to identify the client.
-  const others = lease.keys.filter((key) => contendedName(key, lease.id) === undefined);
-  return { lease, others, sharesLease: lease.keys.length - others.length > 1 };
+  const { keys = [] } = lease;
+  const others = keys.filter((key) => contendedName(key, lease.id) === undefined);
+  return { lease, others, sharesLease: keys.length - others.length > 1 };
 }

@@ -2,7 +2,7 @@
 import { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '@quorate/recipes/browser';
 import { call, GatewayError, rangeReader } from '../api/gateway.ts';
 import { numberOf, type TxnResponse } from '../api/messages.ts';
-import { beforeAnyChange, errorOfSteps, RejectedError } from '../api/outcome.ts';
+import { AlreadyDoneError, beforeAnyChange, errorOfSteps, RejectedError } from '../api/outcome.ts';
 import { fromBase64, fromText, toBase64 } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
 import { type JobRecord, jobPageSize, type ListedJob, type QueueLocation, recordOf } from './queues.ts';
@@ -10,8 +10,18 @@ import { type JobRecord, jobPageSize, type ListedJob, type QueueLocation, record
 /** The gRPC statuses of a put whose lease has expired, and of a put into a full store. */
 const rejectedPutCodes = [5, 8];
 
-export async function setPaused(queue: QueueLocation, isPaused: boolean): Promise<void> {
-  await call(isPaused ? 'kv/put' : 'kv/deleterange', { key: queue.encode(queue.keys.paused) });
+/** Rejects if the queue has no keys, because the marker alone would create it. */
+export async function pauseQueue(queue: QueueLocation): Promise<void> {
+  const { succeeded: isEmpty = false } = await call<TxnResponse>('kv/txn', {
+    compare: [{ ...queue.under(queue.keys.prefix), target: 'VERSION', version: 0 }],
+    failure: [{ request_put: { key: queue.encode(queue.keys.paused) } }],
+  });
+  if (isEmpty) throw new RejectedError('the queue does not exist');
+}
+
+export async function resumeQueue(queue: QueueLocation): Promise<void> {
+  if ((await deleteRange({ key: queue.encode(queue.keys.paused) })) === 0)
+    throw new AlreadyDoneError('the queue is not paused');
 }
 
 /** Deletes a waiting or active job, and aborts its handler's signal. Rejects if its state has changed. */
@@ -24,7 +34,7 @@ export async function cancelJob(queue: QueueLocation, { id, entry, worker }: Lis
     if (error instanceof GatewayError && rejectedPutCodes.includes(error.code)) return cancel();
     throw error;
   });
-  if (!isCanceled) throw new RejectedError('the job has finished or changed its state; reload the list');
+  if (!isCanceled) throw new RejectedError('the job has finished or changed its state');
 }
 
 /** Makes a dead job ready again. Rejects if it has changed or a live job has its ID. */
@@ -78,7 +88,13 @@ export async function retryDeadJobs(
 
 /** Deletes all dead jobs, and returns their number. */
 export async function removeDeadJobs(queue: QueueLocation): Promise<number> {
-  return numberOf((await call<{ readonly deleted?: string }>('kv/deleterange', queue.range('dead'))).deleted);
+  const deleted = await deleteRange(queue.range('dead'));
+  if (deleted === 0) throw new AlreadyDoneError('there are no dead jobs');
+  return deleted;
+}
+
+async function deleteRange(range: object): Promise<number> {
+  return numberOf((await call<{ readonly deleted?: string }>('kv/deleterange', range)).deleted);
 }
 
 async function readWorker(queue: QueueLocation, name: string): Promise<WorkerRecord | undefined> {

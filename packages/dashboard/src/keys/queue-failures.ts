@@ -1,14 +1,16 @@
 /**
- * Finds the failing schedules, the queues with dead jobs, and the queues whose jobs have no worker.
+ * Finds the failing and overdue schedules, the queues with dead jobs, and the queues whose jobs have no worker.
  * It reads one record or a few counts for each, so its cost does not depend on the number of jobs.
  */
-import { decodeOutcome, lastOutcomeKey, type RunOutcome } from '@quorate/recipes/browser';
+import { decodeOutcome, lastOutcomeKey, lastRunKey, processPrefix, type RunOutcome } from '@quorate/recipes/browser';
 import { numberOf, type RangeResponse } from '../api/messages.ts';
 import { fromBase64, toLossyText } from '../text/bytes.ts';
-import { listQueues, type QueueLocation, readRanges } from './queues.ts';
+import { isOverdue, listQueues, parseLastRun, type QueueLocation, readRanges } from './queues.ts';
 
 export interface QueueFailures {
   readonly schedules: readonly { readonly queue: QueueLocation; readonly outcome: RunOutcome }[];
+  /** Overdue schedules that are not paused, and that no process declares. */
+  readonly overdue: readonly { readonly queue: QueueLocation; readonly dueMs: number }[];
   readonly queues: readonly { readonly queue: QueueLocation; readonly deadCount: number }[];
   readonly unattended: readonly UnattendedQueue[];
   /** True if there are more than {@link checkedQueuesMax} queues and schedules. */
@@ -35,6 +37,7 @@ export async function readQueueFailures(signal: AbortSignal): Promise<QueueFailu
   const queues = items.filter(({ scheduleName }) => scheduleName === undefined);
   return {
     schedules: await findFailing(schedules, signal),
+    overdue: await findOverdue(schedules, signal),
     queues: await findDeadJobs(queues, signal),
     // A schedule starts its worker on demand.
     unattended: await findUnattended(queues, signal),
@@ -49,6 +52,21 @@ async function findFailing(all: readonly QueueLocation[], signal: AbortSignal): 
     return outcome !== undefined && outcome.failedRuns > 0 ? [{ queue, outcome }] : [];
   });
   return failing.sort((a, b) => b.outcome.atMs - a.outcome.atMs);
+}
+
+async function findOverdue(all: readonly QueueLocation[], signal: AbortSignal): Promise<QueueFailures['overdue']> {
+  const rangesOf = (queue: QueueLocation): object[] => [
+    { key: queue.encode(queue.keys.prefix + lastRunKey) },
+    { key: queue.encode(queue.keys.paused), count_only: true },
+    { ...queue.under(processPrefix(queue.keys)), count_only: true },
+    { ...queue.range('worker'), count_only: true },
+  ];
+  const overdue = (await readEach(all, rangesOf, signal)).flatMap(({ queue, responses: [record, ...exemptions] }) => {
+    const { nextMs } = parseLastRun(record?.kvs?.[0]);
+    const isExempt = exemptions.some((range) => numberOf(range?.count) > 0);
+    return nextMs !== undefined && isOverdue(nextMs) && !isExempt ? [{ queue, dueMs: nextMs }] : [];
+  });
+  return overdue.sort((a, b) => b.dueMs - a.dueMs);
 }
 
 async function findDeadJobs(all: readonly QueueLocation[], signal: AbortSignal): Promise<QueueFailures['queues']> {

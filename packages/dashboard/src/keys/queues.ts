@@ -26,7 +26,7 @@ import {
 import { call, rangeReader } from '../api/gateway.ts';
 import { type KeyValue, numberOf, type RangeResponse, type TxnResponse } from '../api/messages.ts';
 import { type ByteString, fromBase64, fromText, prefixRange, toBase64, toLossyText, toText } from '../text/bytes.ts';
-import { childrenOf } from './children.ts';
+import { childrenOf, type Page } from './children.ts';
 
 /** The keys of one queue, under the prefix of the namespace in which it was created. */
 export class QueueLocation {
@@ -71,6 +71,8 @@ export type ListedState = JobState | 'completed';
 
 export interface QueueSummary {
   readonly queue: QueueLocation;
+  /** False if the queue has no keys. */
+  readonly exists: boolean;
   /** `completed` counts the jobs in the history, so it is 0 for a queue that keeps none. */
   readonly counts: Readonly<Record<ListedState, number>>;
   /** The key of the job that completed last. Later completions have smaller keys. */
@@ -116,15 +118,16 @@ export interface Completion {
   readonly finishedAtMs: number | undefined;
 }
 
-export interface Page<Item> {
-  readonly items: readonly Item[];
-  /** Start key of the next page; undefined on the last page. */
-  readonly next: ByteString | undefined;
-}
-
 const queuePageSize = 50;
 /** A record can be larger than a megabyte. */
 export const jobPageSize = 10;
+
+/** A run that has not started this long after its scheduled time is overdue. */
+const overdueMs = 10_000;
+
+export function isOverdue(nextMs: number): boolean {
+  return Date.now() - nextMs > overdueMs;
+}
 
 /** Reads one page of the queues and schedules in a namespace, sorted by key. */
 export async function readQueues(
@@ -163,9 +166,10 @@ export async function readSummary(queue: QueueLocation, signal: AbortSignal): Pr
     { ...queue.range('delayed'), limit: 1 },
     { ...queue.under(processPrefix(keys)), count_only: true },
     { ...queue.range('completed'), limit: 1, keys_only: true },
+    { ...queue.under(keys.prefix), count_only: true },
   ];
   const countRanges = counted.map((group) => ({ ...queue.range(group), count_only: true }));
-  const [[paused, lastRun, lastOutcome, nextDelayed, processes, history], groups] = await Promise.all([
+  const [[paused, lastRun, lastOutcome, nextDelayed, processes, history, all], groups] = await Promise.all([
     readRanges(ranges, signal),
     readRanges(countRanges, signal),
   ]);
@@ -176,6 +180,8 @@ export async function readSummary(queue: QueueLocation, signal: AbortSignal): Pr
   const newest = history?.kvs?.[0];
   return {
     queue,
+    // With a slash, the name would select a part of another queue.
+    exists: numberOf(all?.count) > 0 && !keys.name.includes('/'),
     counts: { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead, completed },
     newestCompleted: newest && fromBase64(newest.key),
     workers: Math.max(workers, numberOf(processes?.count)),
@@ -267,7 +273,7 @@ function completedJobOf(queue: QueueLocation, kv: KeyValue): ListedJob {
   return { ...job, completion: { result, ...times } };
 }
 
-function parseLastRun(kv: KeyValue | undefined): Partial<LastRun> {
+export function parseLastRun(kv: KeyValue | undefined): Partial<LastRun> {
   const text = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
   try {
     const { dueMs, nextMs, requestedMs, job, cron, timeZone }: LastRun = JSON.parse(toLossyText(fromBase64(kv?.value)));

@@ -9,7 +9,7 @@ import {
 } from '@quorate/recipes/browser';
 import { call } from '../api/gateway.ts';
 import { type KeyValue, numberOf, type TxnResponse } from '../api/messages.ts';
-import { beforeAnyChange, RejectedError } from '../api/outcome.ts';
+import { AlreadyDoneError, beforeAnyChange, RejectedError } from '../api/outcome.ts';
 import { fromBase64, toLossyText } from '../text/bytes.ts';
 import { commit } from './queue-changes.ts';
 import { type QueueLocation, readRanges } from './queues.ts';
@@ -31,11 +31,13 @@ export async function requestRun(queue: QueueLocation): Promise<void> {
 
 /** Rejects if a process declares the schedule or executes a run. */
 export async function removeSchedule(queue: QueueLocation): Promise<void> {
-  const { succeeded = false } = await call<TxnResponse>('kv/txn', {
+  const { succeeded = false, responses } = await call<TxnResponse>('kv/txn', {
     compare: inUsePrefixes(queue.keys).map((prefix) => ({ ...queue.under(prefix), target: 'VERSION', version: 0 })),
     success: [{ request_delete_range: queue.under(queue.keys.prefix) }],
   });
   if (!succeeded) throw new RejectedError('a process still declares the schedule or executes a run');
+  if (numberOf(responses?.[0]?.response_delete_range?.deleted) === 0)
+    throw new AlreadyDoneError('the schedule does not exist');
 }
 
 function parse<T>({ value }: KeyValue): T {

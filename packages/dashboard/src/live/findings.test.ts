@@ -37,7 +37,14 @@ test('lists the steps and commands that free space in a full database', () => {
   const full = snapshot(['etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"} 1']);
   expect(titles(full)).toEqual(['error: Writes are rejected: the database on m3 is full']);
   const { steps, reason } = findingsOf(full)[0]!;
-  expect(steps.map(({ action }) => action)).toEqual([undefined, 'backup', undefined, 'compact', undefined, 'disarm']);
+  expect(steps.map(({ action }) => action)).toEqual([
+    undefined,
+    'backup',
+    undefined,
+    'compact',
+    'defragment',
+    'disarm',
+  ]);
   expect(steps.map(({ isSpaceShown }) => isSpaceShown)).toEqual([true, ...Array(5)]);
   expect(steps.at(-2)?.command).toBe('kvctl defrag --cluster');
   expect(steps.map(({ command }) => command)).toContain('kvctl compaction 70 --physical');

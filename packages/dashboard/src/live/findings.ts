@@ -9,6 +9,8 @@ import type { Snapshot } from './snapshot.ts';
 import { spaceOf } from './statistics.ts';
 
 export interface Finding {
+  /** Identifies the problem while its title changes. Default: the title. */
+  readonly id?: string;
   /**
    * `error`: requests are being rejected. `warning`: they will be soon, or after another failure.
    */
@@ -26,7 +28,7 @@ export interface Step {
   /** The equivalent command. */
   readonly command?: string;
   /** The dashboard action that performs this step. */
-  readonly action?: 'backup' | 'compact' | 'disarm';
+  readonly action?: 'backup' | 'compact' | 'defragment' | 'disarm';
   /** Shows the breakdown of space usage with this step. */
   readonly isSpaceShown?: true;
 }
@@ -61,6 +63,11 @@ export function alarmsOf(
 
 function leaderless({ status }: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
   if (idText(status.leader) !== '0') return [];
+  if (status.isLearner) {
+    const reason = 'It receives no changes, so its keys may be stale.';
+    const steps = [{ text: 'Open the dashboard of a voting member to check the cluster.' }];
+    return [{ level: 'warning', title: 'This learner has no leader', reason, steps }];
+  }
   const { all, needed, reached } = votesOf(members);
   const down = members.filter(({ isConnected, member }) => !isConnected && !member.isLearner).map(({ name }) => name);
   const title = 'Writes are failing: the cluster has no leader';
@@ -89,6 +96,7 @@ function alarms(snapshot: Snapshot, members: readonly MemberStatus[]): readonly 
   const findings: Finding[] = [];
   if (full !== undefined) {
     findings.push({
+      id: 'space',
       level: 'error',
       title: `Writes are rejected: ${fullText(full, snapshot, members)}`,
       reason: `A write exceeded the space quota and raised the NOSPACE alarm. ${spaceText(snapshot, members)} Reads and deletes still work.`,
@@ -136,7 +144,7 @@ function fullText(alarmed: readonly string[], snapshot: Snapshot, members: reado
   const others = members.filter((status) => isFull(status) && !alarmed.includes(status.name));
   const names = [...alarmed, ...others.map(({ name }) => name)].toSorted();
   if (names.length === 1) return `the database on ${names[0]} is full`;
-  return names.length === members.length
+  return names.length === members.length && !snapshot.status.isLearner
     ? 'the database is full on all members'
     : `the database is full on ${listed(names)}`;
 }
@@ -171,8 +179,9 @@ function freeSpaceSteps(snapshot: Snapshot): readonly Step[] {
       action: 'compact',
     },
     {
-      text: 'If the database is still nearly full, defragment it. Partly empty pages count against the quota. On Windows, stop each member and pass --data-dir instead of --cluster.',
+      text: 'If the database is still nearly full, defragment each member, because partly empty pages count against the quota. The button defragments only this member, and the command all of them. On Windows, stop each member and pass --data-dir instead of --cluster.',
       command: 'kvctl defrag --cluster',
+      action: 'defragment',
     },
   ];
 }
@@ -184,6 +193,7 @@ function nearlyFull(snapshot: Snapshot, members: readonly MemberStatus[]): reado
   const used = Math.floor((100 * usedBytes) / quotaBytes);
   return [
     {
+      id: 'space',
       level: 'warning',
       title: `The database on ${ownName(members)} is ${used}% full: writes are rejected at 100%`,
       reason: spaceText(snapshot, members),
@@ -204,8 +214,8 @@ function unreachable({ status }: Snapshot, members: readonly MemberStatus[]): re
       title: `${listed(down.map(({ name }) => name))} ${down.length > 1 ? 'are' : 'is'} unreachable`,
       reason:
         spare > 0
-          ? `The cluster is available and can tolerate ${counted(spare, 'more failure')}.`
-          : 'The cluster is available, but it will lose quorum if one more member fails.',
+          ? `The cluster has a quorum and can tolerate ${counted(spare, 'more failure')}.`
+          : 'The cluster has a quorum, but will lose it if one more member fails.',
       steps: [{ text: `Check ${down.length > 1 ? 'their hosts and logs' : 'its host and its log'}.` }],
     },
   ];

@@ -94,13 +94,18 @@ async function pollStatus(): Promise<void> {
 }
 
 async function poll(): Promise<Snapshot> {
-  const [metrics, status, { members = [] }] = await Promise.all([
-    readMetrics(),
-    call<StatusResponse>('maintenance/status', {}, { seconds: 5 }),
-    // A serializable read also works without a quorum.
-    call<{ members?: readonly Member[] }>('cluster/member/list', { linearizable: false }, { seconds: 5 }),
-  ]);
-  return { at: new Date(), metrics, status, members };
+  const [metrics, membership] = await Promise.all([readMetrics(), readMembership()]);
+  return { at: new Date(), metrics, ...membership };
+}
+
+async function readMembership(): Promise<Pick<Snapshot, 'status' | 'members'>> {
+  const options = { seconds: 5 };
+  const status = await call<StatusResponse>('maintenance/status', {}, options);
+  if (status.isLearner) return { status, members: [{ ID: status.header.member_id ?? '0', isLearner: true }] };
+  // A serializable read also works without a quorum.
+  const request = { linearizable: false };
+  const { members = [] } = await call<{ members?: readonly Member[] }>('cluster/member/list', request, options);
+  return { status, members };
 }
 
 /**
@@ -114,12 +119,13 @@ async function readStamps(): Promise<readonly RevisionStamp[]> {
 }
 
 async function readMetrics(query = ''): Promise<Metrics> {
-  try {
-    const response = await fetch(`metrics${query}`, { signal: AbortSignal.timeout(10_000) });
-    return new Metrics(response.ok ? await response.text() : '');
-  } catch {
+  const fail = (): never => {
     throw new GatewayError('this member is not responding', 14);
-  }
+  };
+  const response = await fetch(`metrics${query}`, { signal: AbortSignal.timeout(10_000) }).catch(fail);
+  // Without metrics, the page would show no keys and no alarms, and call every peer unreachable.
+  if (!response.ok) throw new GatewayError(`/metrics returned HTTP status ${response.status}`, 14);
+  return new Metrics(await response.text().catch(fail));
 }
 
 function update(latest: Snapshot, stamps: readonly RevisionStamp[]): void {

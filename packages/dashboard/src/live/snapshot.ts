@@ -6,5 +6,6 @@ export interface Snapshot {
   readonly at: Date;
   readonly metrics: Metrics;
   readonly status: StatusResponse;
+  /** A learner does not serve the member list, so there it has only the learner itself. */
   readonly members: readonly Member[];
 }

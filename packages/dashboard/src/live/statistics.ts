@@ -84,6 +84,11 @@ export function spaceOf({ status, metrics }: Pick<Snapshot, 'status' | 'metrics'
   };
 }
 
+/** Returns the revision of the last compaction, or 0 if there has been none. */
+export function compactedRevision({ metrics }: Snapshot): number {
+  return Math.max(0, metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0);
+}
+
 function historyOf(metrics: Metrics): number | undefined {
   return metrics.value('quorate_history_size_in_bytes');
 }

@@ -6,6 +6,12 @@ export function count(value: number): string {
   return whole.format(Math.round(value));
 }
 
+/** Parses a whole number, with or without the commas of {@link count}. Returns undefined for any other text. */
+export function parseCount(text: string): number | undefined {
+  const value = Number(text.replaceAll(',', ''));
+  return /^(?:\d+|\d{1,3}(?:,\d{3})+)$/.test(text.trim()) && Number.isSafeInteger(value) ? value : undefined;
+}
+
 /** Formats a count with its noun: `1 key`, `2 keys`. */
 export function counted(value: number, noun: string, nouns = `${noun}s`): string {
   return `${count(value)} ${value === 1 ? noun : nouns}`;
@@ -61,11 +67,12 @@ export function roughly(seconds: number): string {
   return step === undefined ? 'less than 1 min' : `${Math.floor(seconds / step[1])} ${step[0]}`;
 }
 
-/** Formats a time of day, with the date unless it is today. */
+/** Formats a time of day, with the date unless it is today, and the year unless it is this year. */
 export function clock(at: Date, now: Date = new Date()): string {
   const isToday = at.toDateString() === now.toDateString();
   const day = isToday ? {} : ({ month: 'short', day: 'numeric' } as const);
-  return at.toLocaleString(undefined, { ...day, hour: '2-digit', minute: '2-digit', second: '2-digit' });
+  const year = at.getFullYear() === now.getFullYear() ? {} : ({ year: 'numeric' } as const);
+  return at.toLocaleString(undefined, { ...year, ...day, hour: '2-digit', minute: '2-digit', second: '2-digit' });
 }
 
 const timeOfDay = new Intl.DateTimeFormat(undefined, { hour: 'numeric', minute: '2-digit' });

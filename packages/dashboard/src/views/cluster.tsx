@@ -1,10 +1,11 @@
 /** The Cluster view: current problems, members, space usage and leader elections. */
 import type { VNode } from 'preact';
+import { idText } from '../api/messages.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
 import { useLive } from '../components/hooks.ts';
 import { type Column, Section, Stat, Table, Tag } from '../components/layout.tsx';
 import { Code } from '../components/text.tsx';
-import { alarmsOf, type Finding, findingsOf, listed, type Step } from '../live/findings.ts';
+import { alarmsOf, findingsOf, listed, type Step } from '../live/findings.ts';
 import { type MemberStatus, memberStatuses, ownName, votesOf } from '../live/members.ts';
 import { type Change, current } from '../live/poll.ts';
 import type { Snapshot } from '../live/snapshot.ts';
@@ -12,19 +13,20 @@ import { spaceOf } from '../live/statistics.ts';
 import { clock, count, short, size, span, time } from '../text/format.ts';
 import { FleetSection } from './fleet.tsx';
 import { LargestKeys } from './largest.tsx';
-import { backup, compaction, disarm } from './maintenance-actions.tsx';
+import { backup, compaction, defragmentation, disarm } from './maintenance-actions.tsx';
 import { QueueFailures } from './queue-failures.tsx';
 
 export function ClusterView(): VNode {
-  const { latest, points, leaders } = useLive();
+  const { latest, outage, points, leaders } = useLive();
   if (latest === undefined) return <p class="empty">Loading…</p>;
   const members = memberStatuses(latest);
-  const last = points.at(-1);
+  const isStale = outage !== undefined;
+  const last = isStale ? undefined : points.find(({ at }) => at === latest.at);
   const { header } = latest.status;
   return (
     <>
-      <Findings findings={findingsOf(latest)} snapshot={latest} members={members} />
-      <QueueFailures />
+      <Findings snapshot={latest} members={members} isStale={isStale} />
+      {!latest.status.isLearner && <QueueFailures />}
       <dl class="stats">
         <Stat label="Revision" value={count(Number(header.revision ?? 0))} />
         <Stat label="Keys" value={count(latest.metrics.value('etcd_debugging_mvcc_keys_total') ?? 0)} />
@@ -34,7 +36,7 @@ export function ClusterView(): VNode {
         <Stat label="Leases" value={count(latest.metrics.value('quorate_leases') ?? 0)} />
       </dl>
       <Section title="Members">
-        <Table label="Members" columns={columns} rows={members} keyOf={({ id }) => id} />
+        <Table label="Members" columns={columnsOf(isStale)} rows={members} keyOf={({ id }) => id} />
       </Section>
       {latest.metrics.value('quorate_fleet_seats') !== undefined && <FleetSection />}
       <div class="columns">
@@ -46,35 +48,28 @@ export function ClusterView(): VNode {
 }
 
 interface FindingsProps {
-  readonly findings: readonly Finding[];
   readonly snapshot: Snapshot;
   readonly members: readonly MemberStatus[];
+  /** True if the member has stopped responding since the snapshot. */
+  readonly isStale: boolean;
 }
 
-/** The actions that findings refer to by name. `revision` is the current revision. */
-const actions: Readonly<Record<NonNullable<Step['action']>, (revision: number) => Action>> = {
+/** The actions that findings refer to by name. */
+const actions: Readonly<Record<NonNullable<Step['action']>, (snapshot: Snapshot) => Action>> = {
   backup: () => backup,
-  compact: compaction,
+  compact: ({ status }) => compaction(Number(status.header.revision ?? 0)),
+  defragment: (snapshot) => defragmentation(ownName(memberStatuses(snapshot))),
   disarm: () => disarm,
 };
 
-function Findings({ findings, snapshot, members }: FindingsProps): VNode {
-  const { all, reached } = votesOf(members);
-  const leader = members.find(({ role }) => role === 'leader');
-  const revision = Number(snapshot.status.header.revision ?? 0);
+function Findings(props: FindingsProps): VNode {
+  const { snapshot } = props;
+  const findings = findingsOf(snapshot);
   return (
     <div class="findings" aria-live="polite">
-      {findings.length === 0 && (
-        <p class="finding good">
-          <b>
-            <span aria-hidden="true">✓ </span>The cluster is accepting reads and writes
-          </b>
-          <br />
-          {reached} of {all} voting members are connected. The leader is {leader?.name}.
-        </p>
-      )}
-      {findings.map(({ level, title, reason, steps, otherwise }) => (
-        <article key={title} class={`finding ${level}`}>
+      <Verdict {...props} hasFindings={findings.length > 0} />
+      {findings.map(({ id, level, title, reason, steps, otherwise }) => (
+        <article key={id ?? title} class={`finding ${level}`}>
           <h2>
             <span aria-hidden="true">{level === 'error' ? '✕' : '!'} </span>
             {title}
@@ -84,10 +79,10 @@ function Findings({ findings, snapshot, members }: FindingsProps): VNode {
             {steps.map(({ text, command, action, isSpaceShown }) => (
               <li key={text}>
                 {text}
-                {isSpaceShown && <LargestKeys />}
+                {isSpaceShown && <LargestKeys snapshot={snapshot} />}
                 {command !== undefined && (
                   <div class="step">
-                    {action !== undefined && <ActionButton action={actions[action](revision)} isSmall />}
+                    {action !== undefined && <ActionButton action={actions[action](snapshot)} isSmall />}
                     <Code text={command} />
                   </div>
                 )}
@@ -105,12 +100,57 @@ function Findings({ findings, snapshot, members }: FindingsProps): VNode {
   );
 }
 
-const columns: readonly Column<MemberStatus>[] = [
+/** Vouches for the cluster only with a current status from a voting member. */
+function Verdict({
+  snapshot,
+  members,
+  isStale,
+  hasFindings,
+}: FindingsProps & { readonly hasFindings: boolean }): VNode | null {
+  if (isStale) {
+    return (
+      <p class="finding warning">
+        <b>The cluster's health is unknown</b>
+        <br />
+        The status below is from {clock(snapshot.at)}, when this member last responded.
+      </p>
+    );
+  }
+  if (snapshot.status.isLearner) return <LearnerNote />;
+  if (hasFindings) return null;
+  const { all, reached } = votesOf(members);
+  return (
+    <p class="finding good">
+      <b>
+        <span aria-hidden="true">✓ </span>The cluster is accepting reads and writes
+      </b>
+      <br />
+      {reached} of {all} voting members are connected. The leader is{' '}
+      {members.find(({ role }) => role === 'leader')?.name}.
+    </p>
+  );
+}
+
+export function LearnerNote(): VNode {
+  return (
+    <p class="finding warning">
+      <b>This member is a learner</b>
+      <br />
+      It shows only its own status, load and keys. For the other members, the other views and any change, open the
+      dashboard of a voting member.
+    </p>
+  );
+}
+
+const columnsOf = (isStale: boolean): readonly Column<MemberStatus>[] => [
   { title: 'Name', cell: (status) => <MemberName status={status} /> },
   { title: 'Role', cell: ({ role }) => (role === 'leader' ? <b>leader</b> : role) },
   {
     title: 'State',
-    cell: ({ isConnected }) => (isConnected ? <Tag kind="good">connected</Tag> : <Tag kind="error">unreachable</Tag>),
+    cell: ({ isConnected }) => {
+      if (isStale) return <Tag>unknown</Tag>;
+      return isConnected ? <Tag kind="good">connected</Tag> : <Tag kind="error">unreachable</Tag>;
+    },
   },
   { title: 'Lag (entries)', isNumber: true, cell: ({ lag }) => (lag === undefined ? '–' : count(lag)) },
   {
@@ -191,7 +231,7 @@ function SpaceSection({ snapshot, members }: SpaceProps): VNode {
             : [...alarms].map(([type, names]) => `${type} (cluster-wide), raised by ${listed(names)}`).join('. ')}
         </dd>
       </dl>
-      <LargestKeys />
+      <LargestKeys snapshot={snapshot} />
     </Section>
   );
 }
@@ -202,7 +242,7 @@ interface LeadersProps extends SpaceProps {
 
 function LeadersSection({ leaders, members, snapshot }: LeadersProps): VNode {
   const nameOf = (id: string | undefined): string =>
-    members.find(({ member }) => member.ID === id)?.name ?? (id === undefined ? 'no leader' : 'a former member');
+    members.find(({ member }) => member.ID === id)?.name ?? (id === undefined ? 'no leader' : `member ${idText(id)}`);
   const changes = snapshot.metrics.value('etcd_server_leader_changes_seen_total') ?? 0;
   const startedS = snapshot.metrics.value('process_start_time_seconds');
   const runs = startedS === undefined ? '' : ` (${span(snapshot.at.getTime() / 1_000 - startedS)} ago)`;

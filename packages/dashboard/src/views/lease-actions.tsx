@@ -1,43 +1,53 @@
 /** The actions that revoke a lease, or break only one of its locks. */
+import type { VNode } from 'preact';
 import { call } from '../api/gateway.ts';
 import { idText } from '../api/messages.ts';
 import type { Action } from '../components/action.tsx';
+import { useLiveRequest } from '../components/hooks.ts';
+import { Loaded } from '../components/layout.tsx';
 import { Key } from '../components/text.tsx';
-import type { Lease } from '../keys/leases.ts';
+import { readLease } from '../keys/leases.ts';
 import { deleteKey, type Version } from '../keys/version.ts';
-import { counted } from '../text/format.ts';
+import { count } from '../text/format.ts';
 import { commandLine } from '../text/shell.ts';
+import { LeaseKeys } from './lease-keys.tsx';
 
-const listedMax = 10;
-
-export function revocation({ id, keys }: Lease): Action {
+export function revocation(id: string): Action {
   return {
     title: `Revoke lease ${idText(id)}`,
     verb: 'Revoke lease',
     isDestructive: true,
-    effect: () => (
-      <>
-        <p>
-          {keys.length === 0
-            ? 'No keys are attached to this lease.'
-            : `This deletes ${counted(keys.length, 'key')}. The client that holds the lease loses all locks and leadership that depend on it, and may not notice immediately.`}
-        </p>
-        <ul>
-          {keys.slice(0, listedMax).map((key) => (
-            <li key={key}>
-              <Key bytes={key} />
-            </li>
-          ))}
-          {keys.length > listedMax && <li>and {counted(keys.length - listedMax, 'more key')}</li>}
-        </ul>
-      </>
-    ),
+    effect: () => <RevocationEffect id={id} />,
     command: () => `kvctl lease revoke ${idText(id)}`,
     run: async () => {
       await call('lease/revoke', { ID: id });
-      return `Revoked the lease and deleted ${counted(keys.length, 'key')}.`;
+      // The response does not say how many keys were attached by then.
+      return 'Revoked the lease and deleted its keys.';
     },
   };
+}
+
+function RevocationEffect({ id }: { readonly id: string }): VNode {
+  const request = useLiveRequest(async (signal) => ({ lease: await readLease(id, signal) }), [id]);
+  return (
+    <Loaded of={request}>
+      {({ lease }) => {
+        if (lease === undefined) return <p>The lease has expired or was revoked.</p>;
+        const { keys } = lease;
+        if (keys === undefined) return <p>This deletes all keys of the lease, including some that you cannot read.</p>;
+        if (keys.length === 0) return <p>No keys are attached to this lease.</p>;
+        return (
+          <>
+            <p>
+              This deletes all keys of the lease, currently {count(keys.length)}. The client that holds the lease loses
+              all locks and leadership that depend on it, and may not notice immediately.
+            </p>
+            <LeaseKeys keys={keys} first={10} isPlain />
+          </>
+        );
+      }}
+    </Loaded>
+  );
 }
 
 /** Removes one holder or waiter, and leaves the other locks on its lease alone. */

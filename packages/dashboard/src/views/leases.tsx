@@ -1,15 +1,15 @@
 /** The Leases view: a paginated list of leases with their TTLs and keys. */
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
 import { ActionButton } from '../components/action.tsx';
-import { useLiveRequest } from '../components/hooks.ts';
-import { Loaded, Table, Tag } from '../components/layout.tsx';
-import { Key } from '../components/text.tsx';
-import { type Lease, leaseIds, readLeases } from '../keys/leases.ts';
+import { type Column, Loaded, Table, Tag } from '../components/layout.tsx';
+import { Pager, usePages } from '../components/pager.tsx';
+import type { Page } from '../keys/children.ts';
+import { type Lease, readLeases } from '../keys/leases.ts';
 import { count, counted, span } from '../text/format.ts';
-import { keyUrl } from './key-url.ts';
 import { revocation } from './lease-actions.tsx';
+import { LeaseKeys } from './lease-keys.tsx';
+import { ScopeNote, type VisibleLeases, visibleLeases } from './visible-leases.tsx';
 
 const pageSize = 50;
 
@@ -18,82 +18,82 @@ interface LeasesProps {
   readonly selected: string | undefined;
 }
 
+interface LeasePage extends Page<Lease>, Pick<VisibleLeases, 'scope'> {
+  /** The number of leases on earlier pages, and on all pages. */
+  readonly offset: number;
+  readonly total: number;
+}
+
 export function LeasesView({ selected }: LeasesProps): VNode {
-  const [from, setFrom] = useState(0);
-  const found = useLiveRequest(
-    async (signal) => {
-      const all = await leaseIds(signal);
-      const ids = all.toSorted((a, b) => Number(b === selected) - Number(a === selected));
-      return { total: ids.length, leases: await readLeases(ids.slice(from, from + pageSize), signal) };
-    },
-    [from, selected],
-    5_000,
-  );
   return (
     <>
       <p class="lead">
         Keys attached to a lease are deleted when it expires or is revoked. Clients keep their leases alive while they
         run.
       </p>
-      <Loaded of={found}>
-        {({ total, leases }) => (
-          <section>
-            <Table
-              label="Leases"
-              rows={leases}
-              keyOf={({ id }) => id}
-              empty="There are no leases."
-              columns={[
-                {
-                  title: 'Lease',
-                  cell: ({ id }) => (
-                    <>
-                      <code>{idText(id)}</code> {id === selected && <Tag>selected</Tag>}
-                    </>
-                  ),
-                },
-                { title: 'Expires in', isNumber: true, cell: ({ left }) => span(Math.max(0, left)) },
-                { title: 'Granted TTL', isNumber: true, cell: ({ granted }) => span(granted) },
-                { title: 'Keys', cell: (lease) => <Keys lease={lease} /> },
-                {
-                  title: 'Actions',
-                  cell: (lease) => <ActionButton action={revocation(lease)} isSmall />,
-                },
-              ]}
-            />
-            {total > pageSize && (
-              <p class="pages">
-                <button type="button" disabled={from === 0} onClick={() => setFrom(from - pageSize)}>
-                  Previous
-                </button>
-                <span>
-                  {count(from + 1)} to {count(Math.min(from + pageSize, total))} of {counted(total, 'lease')}
-                </span>
-                <button type="button" disabled={from + pageSize >= total} onClick={() => setFrom(from + pageSize)}>
-                  Next
-                </button>
-              </p>
-            )}
-          </section>
-        )}
-      </Loaded>
+      <LeaseList key={selected} selected={selected} />
     </>
   );
 }
 
-function Keys({ lease: { keys } }: { readonly lease: Lease }): VNode {
-  const shown = keys.slice(0, 3);
+function LeaseList({ selected }: LeasesProps): VNode {
+  const request = usePages((from, signal) => readPage(selected, from, signal), 5_000);
   return (
-    <>
-      {keys.length === 0 && <span class="muted">none</span>}
-      {shown.map((key) => (
-        <div key={key}>
-          <a href={keyUrl(key)}>
-            <Key bytes={key} />
-          </a>
-        </div>
-      ))}
-      {keys.length > shown.length && <span class="muted">and {counted(keys.length - shown.length, 'more key')}</span>}
-    </>
+    <Loaded of={request}>
+      {({ items, offset, total, scope }) => (
+        <section>
+          {selected !== undefined && request.from === undefined && items[0]?.id !== selected && (
+            <p class="muted">The selected lease was not found. It may have expired or been revoked.</p>
+          )}
+          <Table
+            label="Leases"
+            rows={items}
+            keyOf={({ id }) => id}
+            empty={scope === 'all' && total === 0 ? 'There are no leases.' : 'No leases were found.'}
+            columns={columnsOf(selected)}
+          />
+          <Pager of={request}>
+            <span>
+              {count(offset + 1)} to {count(Math.min(offset + pageSize, total))} of {counted(total, 'lease')}
+            </span>
+          </Pager>
+          <ScopeNote scope={scope} />
+        </section>
+      )}
+    </Loaded>
   );
 }
+
+async function readPage(
+  selected: string | undefined,
+  from: string | undefined,
+  signal: AbortSignal,
+): Promise<LeasePage> {
+  const { ids: all, scope } = await visibleLeases(signal);
+  const others = all.filter((id) => id !== selected).sort();
+  const ids = others.length < all.length ? [selected!, ...others] : others;
+  const offset = from === undefined ? 0 : ids.length - others.filter((id) => id >= from).length;
+  const items = await readLeases(ids.slice(offset, offset + pageSize), signal);
+  return { items, next: ids[offset + pageSize], offset, total: ids.length, scope };
+}
+
+const columnsOf = (selected: string | undefined): readonly Column<Lease>[] => [
+  {
+    title: 'Lease',
+    cell: ({ id }) => (
+      <>
+        <code>{idText(id)}</code> {id === selected && <Tag>selected</Tag>}
+      </>
+    ),
+  },
+  { title: 'Expires in', isNumber: true, cell: ({ left }) => span(Math.max(0, left)) },
+  { title: 'Granted TTL', isNumber: true, cell: ({ granted }) => span(granted) },
+  {
+    title: 'Keys',
+    cell: ({ keys }) => {
+      if (keys === undefined) return <span class="muted">includes keys that you cannot read</span>;
+      return keys.length === 0 ? <span class="muted">none</span> : <LeaseKeys keys={keys} first={3} />;
+    },
+  },
+  { title: 'Actions', cell: ({ id }) => <ActionButton action={revocation(id)} isSmall /> },
+];

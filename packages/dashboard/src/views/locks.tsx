@@ -11,7 +11,6 @@ import {
   type Contender,
   isElection,
   isProcessName,
-  leaseIds,
   queuesMax,
   readLeases,
   type WaitQueue,
@@ -20,16 +19,18 @@ import {
 import { count, counted, span } from '../text/format.ts';
 import { keyUrl } from './key-url.ts';
 import { eviction, revocation } from './lease-actions.tsx';
+import { LeaseKeys } from './lease-keys.tsx';
+import { ScopeNote, type VisibleLeases, visibleLeases } from './visible-leases.tsx';
 
 /** Maximum number of leases to inspect. A cluster may have a million. */
 const leasesMax = 1_000;
 const everyMs = 5_000;
-/** Maximum number of other keys listed for a contender. */
-const listedMax = 5;
 
-interface Found {
+interface Found extends Pick<VisibleLeases, 'scope'> {
   readonly queues: readonly WaitQueue[];
   readonly leases: number;
+  /** The number of inspected leases with keys that the user cannot read. */
+  readonly unreadable: number;
 }
 
 export function LocksView(): VNode {
@@ -41,9 +42,9 @@ export function LocksView(): VNode {
         expires.
       </p>
       <Loaded of={found}>
-        {({ queues, leases }) => (
+        {({ queues, leases, unreadable, scope }) => (
           <>
-            {queues.length === 0 && <p class="empty">There are no held locks or active elections.</p>}
+            {queues.length === 0 && <p class="empty">No held locks or active elections were found.</p>}
             {queues.map((queue) => (
               <QueueSection key={queue.name} queue={queue} />
             ))}
@@ -52,6 +53,13 @@ export function LocksView(): VNode {
             )}
             {queues.length > 0 && <TimeZone />}
             {queues.length === queuesMax && <p class="muted">Only the first {count(queuesMax)} names are shown.</p>}
+            <ScopeNote scope={scope} />
+            {unreadable > 0 && (
+              <p class="muted">
+                Locks on {counted(unreadable, 'lease')} may be missing, because you cannot read all of the attached
+                keys.
+              </p>
+            )}
             {leases > leasesMax && (
               <p class="muted">
                 Only {count(leasesMax)} of {counted(leases, 'lease')} were inspected.
@@ -65,10 +73,10 @@ export function LocksView(): VNode {
 }
 
 async function find(signal: AbortSignal): Promise<Found> {
-  const ids = await leaseIds(signal);
+  const { ids, scope } = await visibleLeases(signal);
   const leases = await readLeases(ids.slice(0, leasesMax), signal);
   const queues = await waitQueuesOf(leases, (request) => call<RangeResponse>('kv/range', request, { signal }));
-  return { queues, leases: ids.length };
+  return { queues, leases: ids.length, unreadable: leases.filter(({ keys }) => keys === undefined).length, scope };
 }
 
 /** Checks for contenders from other etcd clients, which store no name in a lock. */
@@ -77,7 +85,7 @@ function hasUnnamedContender({ contenders }: WaitQueue): boolean {
 }
 
 function QueueSection({ queue }: { readonly queue: WaitQueue }): VNode {
-  const { name, contenders } = queue;
+  const { name, contenders, waiterCount, isLowerBound } = queue;
   const isElectionQueue = isElection(queue);
   return (
     <section class="queue">
@@ -86,8 +94,8 @@ function QueueSection({ queue }: { readonly queue: WaitQueue }): VNode {
           <Key bytes={name} />
         </h2>
         <span class="muted">
-          {isElectionQueue ? 'election' : 'lock'},{' '}
-          {contenders.length === 1 ? 'no waiters' : `${contenders.length - 1} waiting`}
+          {isElectionQueue ? 'election' : 'lock'}, {isLowerBound && 'at least '}
+          {waiterCount === 0 && !isLowerBound ? 'no waiters' : `${count(waiterCount)} waiting`}
         </span>
       </header>
       <ol class="contenders">
@@ -97,6 +105,9 @@ function QueueSection({ queue }: { readonly queue: WaitQueue }): VNode {
           </li>
         ))}
       </ol>
+      {waiterCount >= contenders.length && (
+        <p class="muted">Only the first {counted(contenders.length - 1, 'waiter')} are listed.</p>
+      )}
     </section>
   );
 }
@@ -124,7 +135,11 @@ function ContenderDetails({ contender, position, isElectionQueue }: ContenderPro
             </b>
           </div>
         )}
-        <OtherKeys keys={others} />
+        {others.length > 0 && (
+          <div>
+            Other keys on this lease: <LeaseKeys keys={others} first={5} />
+          </div>
+        )}
         <div>
           Lease <code>{idText(version.lease)}</code>
           {lease !== undefined && <span class="muted">, expires in {span(lease.left)} unless renewed</span>}
@@ -139,26 +154,7 @@ function ContenderDetails({ contender, position, isElectionQueue }: ContenderPro
         </div>
       </div>
       {sharesLease && <ActionButton action={eviction(version)} isSmall />}
-      {lease !== undefined && <ActionButton action={revocation(lease)} isSmall />}
+      {lease !== undefined && <ActionButton action={revocation(lease.id)} isSmall />}
     </>
-  );
-}
-
-/** Lists the other keys on a contender's lease, which help to identify the client. */
-function OtherKeys({ keys }: { readonly keys: Contender['others'] }): VNode | null {
-  if (keys.length === 0) return null;
-  return (
-    <div>
-      Other keys on this lease:{' '}
-      {keys.slice(0, listedMax).map((key, i) => (
-        <span key={key}>
-          {i > 0 && ', '}
-          <a href={keyUrl(key)}>
-            <Key bytes={key} />
-          </a>
-        </span>
-      ))}
-      {keys.length > listedMax && ` and ${counted(keys.length - listedMax, 'more key')}`}
-    </div>
   );
 }

@@ -1,14 +1,12 @@
 /** Cluster maintenance actions: compaction, alarms, defragmentation, snapshots and membership. */
 
 import { call, stream } from '../api/gateway.ts';
-import type { Header, Member } from '../api/messages.ts';
-import { beforeAnyChange, errorOfSteps } from '../api/outcome.ts';
+import { beforeAnyChange, errorOfSteps, RejectedError } from '../api/outcome.ts';
 import type { Action } from '../components/action.tsx';
 import { Code } from '../components/text.tsx';
 import type { MemberStatus } from '../live/members.ts';
-import { fromBase64, fromText, toArray } from '../text/bytes.ts';
-import { count, counted, size } from '../text/format.ts';
-import { shellQuote } from '../text/shell.ts';
+import { fromBase64, toArray } from '../text/bytes.ts';
+import { count, counted, parseCount, size } from '../text/format.ts';
 
 /** Compacts the history, by default up to `revision`, the current revision. */
 export function compaction(revision: number): Action {
@@ -32,10 +30,12 @@ export function compaction(revision: number): Action {
         if you may need the history.
       </p>
     ),
-    command: ({ revision: upTo }) => `kvctl compaction ${upTo} --physical`,
-    run: async ({ revision: upTo }) => {
+    command: ({ revision: text = '' }) => `kvctl compaction ${parseCount(text) ?? 'REVISION'} --physical`,
+    run: async ({ revision: text = '' }) => {
+      const upTo = parseCount(text);
+      if (!upTo) throw new RejectedError(`the revision must be a positive whole number, such as ${count(revision)}`);
       await call('kv/compaction', { revision: upTo, physical: true }, { seconds: 600 });
-      return `Compacted up to revision ${upTo}.`;
+      return `Compacted up to revision ${count(upTo)}.`;
     },
   };
 }
@@ -69,7 +69,8 @@ export function defragmentation(name: string): Action {
       <p>
         This rewrites the database of {name} without its free pages, which returns that space to the file system. It
         needs as much free disk space as the data in use. The member keeps serving clients. It also fills partly empty
-        pages, which count against the quota.
+        pages, which count against the quota. To defragment the other members too, run{' '}
+        <Code text="kvctl defrag --cluster" />.
       </p>
     ),
     command: () => 'kvctl defrag',
@@ -149,41 +150,6 @@ export function transferLeadership(members: readonly MemberStatus[]): Action {
     },
   };
 }
-
-export const addMember: Action = {
-  title: 'Add member',
-  verb: 'Add member',
-  fields: [
-    {
-      name: 'url',
-      label: 'Peer URL',
-      hint: 'The URL at which peers will reach the new member, such as http://10.0.0.4:2380',
-    },
-    {
-      name: 'kind',
-      label: 'Type',
-      choices: [
-        { value: 'learner', label: 'learner (catches up before it votes)' },
-        { value: 'voter', label: 'voting member' },
-      ],
-    },
-  ],
-  effect: ({ kind }) => (
-    <p>
-      {kind === 'learner'
-        ? 'A learner replicates the data but does not vote, so it cannot block writes. Promote it once it has caught up.'
-        : 'A voting member increases the cluster size for quorum immediately, even before it is running, so start it promptly.'}{' '}
-      Start kvd on the new host with <Code text="--initial-cluster-state existing" /> and a new data directory.
-    </p>
-  ),
-  command: ({ url = '', kind }) =>
-    `kvctl member add NAME --peer-urls=${shellQuote(fromText(url))}${kind === 'learner' ? ' --learner' : ''}`,
-  run: async ({ url, kind }) => {
-    const request = { peerURLs: [url], isLearner: kind === 'learner' };
-    await call<{ header: Header; member: Member }>('cluster/member/add', request);
-    return `Added a member at ${url}. Start it now.`;
-  },
-};
 
 export function removeMember({ name, id, member, isOwn, role }: MemberStatus): Action {
   return {

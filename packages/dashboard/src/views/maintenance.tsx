@@ -5,8 +5,8 @@ import { useLive } from '../components/hooks.ts';
 import { Section, Table } from '../components/layout.tsx';
 import { memberStatuses, ownName } from '../live/members.ts';
 import { size } from '../text/format.ts';
+import { LearnerNote } from './cluster.tsx';
 import {
-  addMember,
   backup,
   compaction,
   defragmentation,
@@ -15,10 +15,12 @@ import {
   removeMember,
   transferLeadership,
 } from './maintenance-actions.tsx';
+import { addMember, UnstartedMembers } from './new-member.tsx';
 
 export function MaintenanceView(): VNode {
   const { latest } = useLive();
   if (latest === undefined) return <p class="empty">Loading…</p>;
+  if (latest.status.isLearner) return <LearnerNote />;
   const members = memberStatuses(latest);
   const leader = members.find(({ role }) => role === 'leader');
   const revision = Number(latest.status.header.revision ?? 0);
@@ -37,7 +39,7 @@ export function MaintenanceView(): VNode {
           </li>
           <li>
             <ActionButton action={defragmentation(ownName(members))} />
-            <span>The database file has {size(Math.max(0, free))} of free pages.</span>
+            <span>Defragments only this member, which has {size(Math.max(0, free))} of free pages.</span>
           </li>
           <li>
             <ActionButton action={disarm} />
@@ -45,7 +47,7 @@ export function MaintenanceView(): VNode {
           </li>
         </ul>
       </Section>
-      <Section title="Members" actions={<ActionButton action={addMember} />}>
+      <Section title="Members" actions={<ActionButton action={addMember(latest.members)} />}>
         <Table
           label="Members"
           rows={members}
@@ -68,6 +70,7 @@ export function MaintenanceView(): VNode {
             },
           ]}
         />
+        <UnstartedMembers members={latest.members} />
         {leader !== undefined && !leader.isOwn && (
           <p class="muted">To transfer leadership, open the dashboard of the leader, {leader.name}.</p>
         )}

@@ -3,11 +3,12 @@ import type { Action } from '../components/action.tsx';
 import { Text } from '../components/text.tsx';
 import {
   cancelJob,
+  pauseQueue,
   removeDeadJob,
   removeDeadJobs,
+  resumeQueue,
   retryDeadJob,
   retryDeadJobs,
-  setPaused,
 } from '../keys/queue-changes.ts';
 import type { JobRecord, ListedJob, QueueLocation } from '../keys/queues.ts';
 import { count, counted } from '../text/format.ts';
@@ -18,7 +19,7 @@ export function pause(queue: QueueLocation): Action {
     verb: 'Pause',
     effect: () => <p>Workers stop claiming jobs. Running jobs finish, and jobs can still be added.</p>,
     run: async () => {
-      await setPaused(queue, true);
+      await pauseQueue(queue);
       return 'Paused the queue.';
     },
   };
@@ -30,7 +31,7 @@ export function resumption(queue: QueueLocation): Action {
     verb: 'Resume',
     effect: () => <p>Workers start claiming jobs again.</p>,
     run: async () => {
-      await setPaused(queue, false);
+      await resumeQueue(queue);
       return 'Resumed the queue.';
     },
   };
@@ -40,7 +41,9 @@ export function retryAll(queue: QueueLocation, total: number): Action {
   return {
     title: 'Retry all dead jobs',
     verb: 'Retry all',
-    effect: () => <p>This makes {counted(total, 'dead job')} ready to run again, with all attempts reset.</p>,
+    effect: () => (
+      <p>This makes all dead jobs ready to run again, with all attempts reset. The last count was {count(total)}.</p>
+    ),
     run: async (_, progress) => {
       const { retried, skipped } = await retryDeadJobs(queue, (done) => progress(`Retried ${count(done)}…`));
       const note = skipped > 0 ? ` Skipped ${counted(skipped, 'invalid or changed record')}.` : '';
@@ -54,7 +57,9 @@ export function removalOfAll(queue: QueueLocation, total: number): Action {
     title: 'Remove all dead jobs',
     verb: 'Remove all',
     isDestructive: true,
-    effect: () => <p>This deletes {counted(total, 'dead job')}, including the data and the errors.</p>,
+    effect: () => (
+      <p>This deletes all dead jobs, including their data and errors. The last count was {count(total)}.</p>
+    ),
     run: async () => `Removed ${counted(await removeDeadJobs(queue), 'job')}.`,
   };
 }

@@ -1,15 +1,17 @@
 /** The details of one queue or schedule: its state, its counts, its last outcome and its jobs. */
-import type { OldestJob, RunOutcome } from '@quorate/recipes/browser';
+import { type OldestJob, type RunOutcome, scheduleQueuePrefix } from '@quorate/recipes/browser';
 import type { VNode } from 'preact';
 import { ActionButton } from '../components/action.tsx';
 import { useLiveRequest } from '../components/hooks.ts';
 import { Loaded, Section, Stat, Tag } from '../components/layout.tsx';
 import { Key, Text } from '../components/text.tsx';
 import { type QueueLocation, type QueueSummary, readJob, readSummary } from '../keys/queues.ts';
-import { clock, count, counted, span } from '../text/format.ts';
+import { fromText } from '../text/bytes.ts';
+import { clock, count, counted, span, timeZone } from '../text/format.ts';
 import { pause, resumption } from './queue-actions.tsx';
 import { ErrorMessages, Job, Jobs, StackTrace } from './queue-jobs.tsx';
 import { runNow, scheduleRemoval } from './schedule-actions.tsx';
+import { cronOf, lastRunOf, nextRunOf } from './schedule-times.tsx';
 
 const outcomeKinds = { completed: 'good', retrying: 'warning', failed: 'error' } as const;
 
@@ -19,6 +21,7 @@ interface QueueProps {
 
 export function QueueDetail({ queue, back }: QueueProps & { readonly back: string }): VNode {
   const request = useLiveRequest((signal) => readSummary(queue, signal), []);
+  const current = request.error === undefined && request.value?.exists ? request.value : undefined;
   return (
     <>
       <p>
@@ -30,49 +33,74 @@ export function QueueDetail({ queue, back }: QueueProps & { readonly back: strin
         <h2>
           <Text text={queue.keys.name} />
         </h2>
-        {request.value !== undefined && <QueueState summary={request.value} />}
+        {current !== undefined && <QueueState summary={current} />}
         {queue.namespace !== '' && (
           <span class="muted">
             in namespace <Key bytes={queue.namespace} />
           </span>
         )}
-        {request.value !== undefined && (
+        {current !== undefined && (
           <ActionButton
-            key={String(request.value.isPaused)}
-            action={(request.value.isPaused ? resumption : pause)(queue)}
+            key={String(current.isPaused)}
+            action={(current.isPaused ? resumption : pause)(queue)}
             isSmall
           />
         )}
-        {request.value !== undefined && queue.scheduleName !== undefined && (
-          <ScheduleButton summary={request.value} back={back} />
-        )}
+        {current !== undefined && queue.scheduleName !== undefined && <ScheduleButton summary={current} back={back} />}
       </div>
       <Loaded of={request}>
-        {(summary) => (
-          <>
-            <Counts summary={summary} />
-            {queue.scheduleName !== undefined && (
-              <Section title="Last outcome">
-                <LastOutcome outcome={summary.lastOutcome} />
-              </Section>
-            )}
-            {summary.oldest !== undefined && <OldestWaiting queue={queue} oldest={summary.oldest} />}
-            <Jobs summary={summary} />
-          </>
-        )}
+        {(summary) => (summary.exists ? <Contents summary={summary} /> : <Missing queue={queue} />)}
       </Loaded>
     </>
   );
 }
 
-interface ScheduleButtonProps {
-  readonly summary: QueueSummary;
-  readonly back: string;
+function Contents({ summary }: { readonly summary: QueueSummary }): VNode {
+  const { queue, lastOutcome, oldest } = summary;
+  return (
+    <>
+      <Counts summary={summary} />
+      {queue.scheduleName !== undefined && (
+        <>
+          <Section title="Schedule">
+            <dl class="list">
+              <dt>Cron</dt>
+              <dd>{cronOf(summary)}</dd>
+              <dt>Last run</dt>
+              <dd>{lastRunOf(summary)}</dd>
+              <dt>Next run</dt>
+              <dd>{nextRunOf(summary)}</dd>
+            </dl>
+            <p class="muted">Run times are shown in your time zone: {timeZone()}</p>
+          </Section>
+          <Section title="Last outcome">
+            <LastOutcome outcome={lastOutcome} />
+          </Section>
+        </>
+      )}
+      {oldest !== undefined && <OldestWaiting queue={queue} oldest={oldest} />}
+      <Jobs summary={summary} />
+    </>
+  );
+}
+
+/** The quotes make a stray space in the name visible. */
+function Missing({ queue: { keys, scheduleName } }: QueueProps): VNode {
+  return (
+    <p class="empty">
+      There is no {scheduleName === undefined ? 'queue' : 'schedule'} named “
+      <Key bytes={fromText(scheduleName ?? keys.name)} />
+      ”.{' '}
+      {scheduleName === undefined &&
+        `A queue appears once it has jobs or workers. To open a schedule, enter “${scheduleQueuePrefix}” before its name.`}
+    </p>
+  );
 }
 
 /** A run needs a live process, and a removal needs that there is none. */
-function ScheduleButton({ summary: { queue, workers }, back }: ScheduleButtonProps): VNode {
-  if (workers > 0) return <ActionButton key="run" action={runNow(queue)} isSmall />;
+function ScheduleButton({ summary, back }: { readonly summary: QueueSummary; readonly back: string }): VNode {
+  const { queue, workers, isPaused } = summary;
+  if (workers > 0) return <ActionButton key="run" action={runNow(queue, isPaused)} isSmall />;
   return <ActionButton key="remove" action={scheduleRemoval(queue)} onDone={() => location.assign(back)} isSmall />;
 }
 

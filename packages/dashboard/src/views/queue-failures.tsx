@@ -1,4 +1,4 @@
-/** Queues without workers, failing schedules and dead jobs, for the first page. Shows nothing if there are none. */
+/** Queues without workers, failing or overdue schedules, and dead jobs, for the Cluster view. */
 import type { ComponentChildren, VNode } from 'preact';
 import { isDenied } from '../api/gateway.ts';
 import { useLiveRequest } from '../components/hooks.ts';
@@ -16,7 +16,7 @@ export function QueueFailures(): VNode | null {
   if (error !== undefined && !isDenied(error))
     return <p class="muted">Queues and schedules could not be checked: {error.message}.</p>;
   if (value === undefined) return null;
-  const { schedules, queues, unattended, isPartial } = value;
+  const { schedules, overdue, queues, unattended, isPartial } = value;
   const deadTotal = queues.reduce((sum, { deadCount }) => sum + deadCount, 0);
   return (
     <>
@@ -40,6 +40,9 @@ export function QueueFailures(): VNode | null {
             )}
           </>
         )}
+      </Failures>
+      <Failures title={`Overdue schedules without a process (${count(overdue.length)})`} rows={overdue}>
+        {({ dueMs }) => `due at ${clock(new Date(dueMs))}`}
       </Failures>
       <Failures title={`Dead jobs (${count(deadTotal)})`} rows={queues}>
         {({ deadCount }) => counted(deadCount, 'dead job')}

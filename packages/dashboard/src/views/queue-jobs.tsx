@@ -5,14 +5,14 @@ import { useRef, useState } from 'preact/hooks';
 import { ActionButton } from '../components/action.tsx';
 import { useLiveRequest } from '../components/hooks.ts';
 import { Loaded, Section } from '../components/layout.tsx';
-import { Pager, usePager } from '../components/pager.tsx';
+import { Pager, usePages } from '../components/pager.tsx';
 import { LongText, Text } from '../components/text.tsx';
+import type { Page } from '../keys/children.ts';
 import { readLatestDeadJobs, sortedDeadJobsMax } from '../keys/dead-jobs.ts';
 import {
   type Completion,
   type ListedJob,
   type ListedState,
-  type Page,
   type QueueLocation,
   type QueueSummary,
   readJobs,
@@ -72,24 +72,19 @@ interface JobListProps extends JobsProps {
 function JobList({ state, isLatestFirst, summary }: JobListProps): VNode {
   const { queue, counts, newestCompleted } = summary;
   const total = counts[state];
-  const pager = usePager();
-  const { from } = pager;
   // The history stays at its first job, because new jobs would displace the one that the user is reading.
   const firstCompleted = useRef<ByteString | undefined>(undefined);
-  const request = useLiveRequest<Page<ListedJob>>(
-    async (signal) => {
-      if (isLatestFirst) return readLatestDeadJobs(queue, from, signal);
-      const page = await readJobs(queue, { state, from: from ?? firstCompleted.current }, signal);
-      if (state === 'completed' && from === undefined && !signal.aborted) firstCompleted.current = page.items[0]?.key;
-      return page;
-    },
-    [from],
-  );
+  const request = usePages<Page<ListedJob>>(async (from, signal) => {
+    if (isLatestFirst) return readLatestDeadJobs(queue, from, signal);
+    const page = await readJobs(queue, { state, from: from ?? firstCompleted.current }, signal);
+    if (state === 'completed' && from === undefined && !signal.aborted) firstCompleted.current = page.items[0]?.key;
+    return page;
+  });
   const showNewest = (): void => {
     firstCompleted.current = undefined;
     request.reload();
   };
-  const newestShown = state === 'completed' && from === undefined ? request.value?.items[0]?.key : undefined;
+  const newestShown = state === 'completed' && request.from === undefined ? request.value?.items[0]?.key : undefined;
   const hasNewer = newestShown !== undefined && newestCompleted !== undefined && newestCompleted < newestShown;
   return (
     <>
@@ -113,9 +108,9 @@ function JobList({ state, isLatestFirst, summary }: JobListProps): VNode {
         <p class="muted">There are more than {count(sortedDeadJobsMax)} dead jobs, so they are sorted by ID.</p>
       )}
       <Loaded of={request}>
-        {({ items, next }) => (
+        {({ items }) => (
           <>
-            {items.length === 0 && <p class="empty">{emptyText(state, total, pager.from !== undefined)}</p>}
+            {items.length === 0 && <p class="empty">{emptyText(state, total)}</p>}
             {items.map((job) => (
               <Job
                 key={job.key}
@@ -128,7 +123,7 @@ function JobList({ state, isLatestFirst, summary }: JobListProps): VNode {
                 {state === 'dead' && <ActionButton action={removal(queue, job)} isSmall />}
               </Job>
             ))}
-            <Pager pager={pager} next={next} />
+            <Pager of={request} />
           </>
         )}
       </Loaded>
@@ -136,9 +131,8 @@ function JobList({ state, isLatestFirst, summary }: JobListProps): VNode {
   );
 }
 
-function emptyText(state: ListedState, total: number, isLaterPage: boolean): string {
-  if (isLaterPage) return `There are no more ${state} jobs.`;
-  if (state === 'completed') return 'The history is empty.';
+function emptyText(state: ListedState, total: number): string {
+  if (state === 'completed' && total === 0) return 'The history is empty.';
   if (total === 0) return `There are no ${state} jobs.`;
   const reason = state === 'active' ? ', or were claimed while the store was full' : '';
   return `The ${state} jobs have changed their state${reason}.`;
@@ -164,7 +158,7 @@ function statusOf(job: ListedJob, state: ListedState): ComponentChildren {
 
 function Progress({ queue, id }: { readonly queue: QueueLocation; readonly id: string }): VNode | null {
   const request = useLiveRequest((signal) => readProgress(queue, id, signal), []);
-  if (request.value === undefined) return null;
+  if (request.value === undefined || request.error !== undefined) return null;
   return (
     <p>
       Progress:{' '}

@@ -2,19 +2,16 @@
  * The view of job queues and schedules: an overview of a namespace, or the details of one queue.
  */
 import type { ComponentChildren, VNode } from 'preact';
-import { useLiveRequest } from '../components/hooks.ts';
-import { type Column, Loaded, Section, Table, Tag } from '../components/layout.tsx';
-import { Pager, usePager } from '../components/pager.tsx';
+import { type Column, Loaded, Section, Table } from '../components/layout.tsx';
+import { Pager, usePages } from '../components/pager.tsx';
 import { Text } from '../components/text.tsx';
 import { QueueLocation, type QueueSummary, readQueues } from '../keys/queues.ts';
 import type { Query } from '../route.ts';
 import { type ByteString, fromText, toLossyText } from '../text/bytes.ts';
-import { clock, count, span, timeZone } from '../text/format.ts';
+import { count, timeZone } from '../text/format.ts';
 import { OutcomeTag, QueueDetail, QueueState, waitingTime } from './queue-detail.tsx';
 import { queuesUrl, queueUrl } from './queue-url.ts';
-
-/** A run that has not started this long after its scheduled time is flagged as overdue. */
-const overdueMs = 10_000;
+import { cronOf, lastRunOf, nextRunOf } from './schedule-times.tsx';
 
 export function QueuesView({ query: { namespace = '', queue = '' } }: { readonly query: Query }): VNode {
   return (
@@ -29,10 +26,9 @@ export function QueuesView({ query: { namespace = '', queue = '' } }: { readonly
 }
 
 function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
-  const pager = usePager();
-  const request = useLiveRequest((signal) => readQueues(namespace, pager.from, signal), [pager.from], 5_000);
+  const request = usePages((from, signal) => readQueues(namespace, from, signal), 5_000);
   const scope =
-    pager.from !== undefined || request.value?.next !== undefined
+    request.from !== undefined || request.value?.next !== undefined
       ? ' on this page'
       : namespace === ''
         ? ''
@@ -41,7 +37,7 @@ function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
     <>
       <QueueSearch namespace={namespace} />
       <Loaded of={request}>
-        {({ items, next }) => {
+        {({ items }) => {
           const queues = items.filter(({ queue }) => queue.scheduleName === undefined);
           const schedules = items.filter(({ queue }) => queue.scheduleName !== undefined);
           const keyOf = ({ queue }: QueueSummary): string => queue.keys.name;
@@ -66,7 +62,7 @@ function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
                 />
               </Section>
               {schedules.length > 0 && <p class="muted">Run times are shown in your time zone: {timeZone()}</p>}
-              <Pager pager={pager} next={next} />
+              <Pager of={request} />
             </>
           );
         }}
@@ -139,29 +135,10 @@ const queueColumns = (rows: readonly QueueSummary[]): readonly Column<QueueSumma
 const scheduleColumns: readonly Column<QueueSummary>[] = [
   nameColumn,
   stateColumn,
-  {
-    title: 'Cron',
-    cell: ({ lastRun: { cron, timeZone: zone = '' } }) =>
-      cron === undefined ? (
-        'unknown'
-      ) : (
-        <>
-          <code>
-            <Text text={cron} />
-          </code>{' '}
-          <span class="muted">
-            <Text text={zone} />
-          </span>
-        </>
-      ),
-  },
-  {
-    title: 'Last run',
-    cell: ({ lastRun: { job, dueMs, requestedMs } }) =>
-      job === undefined || dueMs === undefined ? 'never' : clock(new Date(requestedMs ?? dueMs)),
-  },
+  { title: 'Cron', cell: cronOf },
+  { title: 'Last run', cell: lastRunOf },
   { title: 'Last outcome', cell: outcomeCell },
-  { title: 'Next run', cell: nextRun },
+  { title: 'Next run', cell: nextRunOf },
 ];
 
 function outcomeCell({ lastOutcome: outcome }: QueueSummary): ComponentChildren {
@@ -174,22 +151,6 @@ function outcomeCell({ lastOutcome: outcome }: QueueSummary): ComponentChildren 
         <span class="error-text">
           <Text text={message} max={60} />
         </span>
-      )}
-    </>
-  );
-}
-
-function nextRun({ lastRun: { cron, nextMs } }: QueueSummary): ComponentChildren {
-  // Releases before 0.10.0 store neither the expression nor the next run.
-  if (nextMs === undefined) return cron === undefined ? 'unknown' : 'none';
-  const remainingMs = nextMs - Date.now();
-  return (
-    <>
-      {clock(new Date(nextMs))}{' '}
-      {remainingMs < -overdueMs ? (
-        <Tag kind="warning">overdue</Tag>
-      ) : (
-        <span class="countdown">(in {span(remainingMs / 1_000)})</span>
       )}
     </>
   );

@@ -3,14 +3,17 @@ import type { Action } from '../components/action.tsx';
 import type { QueueLocation } from '../keys/queues.ts';
 import { removeSchedule, requestRun } from '../keys/schedule-changes.ts';
 
-export function runNow(queue: QueueLocation): Action {
+export function runNow(queue: QueueLocation, isPaused: boolean): Action {
+  const note = isPaused ? ' The schedule is paused, so the run waits until you resume it.' : '';
   return {
     title: 'Run schedule now',
     verb: 'Run now',
-    effect: () => <p>One of the schedule's processes starts an additional run. The scheduled times do not change.</p>,
+    effect: () => (
+      <p>One of the schedule's processes starts an additional run. The scheduled times do not change.{note}</p>
+    ),
     run: async () => {
       await requestRun(queue);
-      return 'Enqueued a run.';
+      return `Enqueued a run.${note}`;
     },
   };
 }
