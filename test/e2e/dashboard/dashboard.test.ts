@@ -64,7 +64,7 @@ test('shows when a key expires', needsChromium, async () => {
   const detail = dashboard.page.getByRole('region', { name: 'Selected key' });
   await expect.poll(() => detail.innerText(), pollOptions).toContain('expires in 2 h');
   await client.lease.revoke(lease);
-  await expect.poll(() => detail.innerText(), pollOptions).toContain('expired or revoked');
+  await expect.poll(() => detail.innerText(), pollOptions).toContain('This key does not exist');
   await dashboard.close();
 });
 
