@@ -37,7 +37,7 @@ const readBytesMax = 64 * 1024;
 /** An append takes microseconds unless it waits for the disk. A feed that has stalled gets no successor for a while. */
 const stallMs = 10;
 const restPerStall = 100;
-const restMsMax = 60_000;
+const restMsMax = 20_000;
 
 export class ChangeFeed {
   /** The earliest time for the next feed. */

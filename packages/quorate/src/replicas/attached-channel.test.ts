@@ -1,0 +1,62 @@
+import { ManualClock } from '@quorate/base/testing';
+import { RpcError } from '@quorate/client';
+import { type Channel, valuesOnlyHeader } from '@quorate/client/internal';
+import { RangeResponse, Status, services } from '@quorate/proto';
+import { ChangeFeed } from '@quorate/server';
+import { expect, test, vi } from 'vitest';
+import { AttachedChannel } from './attached-channel.ts';
+import { encodeMessage, sharedPaths } from './shared-protocol.ts';
+
+const { range } = services.kv.methods;
+const request = range.request.encode(range.request.create({ key: Buffer.from('k') }));
+const attempt = { timeoutMs: undefined, signal: undefined, metadata: { [valuesOnlyHeader]: 'true' } };
+const listener = { decode: RangeResponse.decode, succeeded: () => {}, failed: Promise.reject };
+
+/** Attaches to an owner whose feed never changes. */
+function attach() {
+  const clock = new ManualClock();
+  clock.advance(1_000);
+  let bytes: Uint8Array = Buffer.alloc(0);
+  const append = (first: Uint8Array): void => {
+    bytes = first;
+  };
+  new ChangeFeed(clock, { name: 'feed', exists: () => true, append, revoke: () => {} }).flush(1);
+  const read = (target: Uint8Array): boolean => Buffer.from(bytes).copy(target) > 0;
+  const directory = { openChangeFile: () => ({ sizeBytes: () => bytes.length, read, close: () => {} }) };
+  const renew = vi.fn(() => Promise.resolve(encodeMessage({ feed: 'feed' })));
+  const get = vi.fn(() => Promise.resolve(RangeResponse.encode(RangeResponse.create())));
+  const unary: Channel['unary'] = (path) => (path === sharedPaths.renewCache ? renew() : get());
+  const channel = new AttachedChannel({ unary } as Channel, { clock, capacityBytes: 65_536, directory });
+  /** Lets time pass, and resolves with whether the next get is a hit. */
+  const isHitAfter = async (delayMs: number): Promise<boolean> => {
+    clock.advance(delayMs);
+    get.mockClear();
+    await channel.readCache.call(range.path, request, attempt, listener);
+    return get.mock.calls.length === 0;
+  };
+  return { clock, renew, isHitAfter };
+}
+
+test('has hits for as long as the owner renews them, and for 400 ms after its last response', async () => {
+  const { renew, isHitAfter } = attach();
+  const hits: boolean[] = [];
+  for (const delayMs of [0, 0, 200, 200, 200]) hits.push(await isHitAfter(delayMs));
+  renew.mockReturnValue(new Promise(() => {}));
+  for (const delayMs of [200, 199, 1]) hits.push(await isHitAfter(delayMs));
+  expect(hits).toEqual([false, false, true, true, true, true, true, false]);
+});
+
+test('stops renewing once there are no gets', async () => {
+  const { clock, renew, isHitAfter } = attach();
+  await isHitAfter(0);
+  clock.advance(10_000);
+  expect(renew).toHaveBeenCalledOnce();
+});
+
+test('sends every get to an owner without feeds, and asks it only once', async () => {
+  const { renew, isHitAfter } = attach();
+  renew.mockRejectedValue(new RpcError({ status: Status.UNIMPLEMENTED, details: '', endpoint: '', sent: true }));
+  const hits: boolean[] = [];
+  for (const delayMs of [0, 0, 200, 200]) hits.push(await isHitAfter(delayMs));
+  expect([hits, renew.mock.calls.length]).toEqual([[false, false, false, false], 1]);
+});
