@@ -156,7 +156,7 @@ export const readCache: readonly Bug[] = [
     to: '      return true;\n    }\n    const tookMs',
   },
   {
-    test: 'packages/quorate/src/attached-cache.test.ts',
+    test: 'packages/quorate/src/replicas/attached-channel.test.ts',
     id: 'read-cache-overtakes-forwarded-events',
     fault: "A hit of an attached process does not wait for the watch events on the owner's socket.",
     file: 'packages/quorate/src/replicas/attached-channel.ts',

@@ -1,6 +1,6 @@
 import { ManualClock } from '@quorate/base/testing';
 import { RpcError } from '@quorate/client';
-import { type Channel, valuesOnlyHeader } from '@quorate/client/internal';
+import { type BidiStream, type Channel, Mailbox, valuesOnlyHeader } from '@quorate/client/internal';
 import { RangeResponse, Status, services } from '@quorate/proto';
 import { ChangeFeed } from '@quorate/server';
 import { expect, test, vi } from 'vitest';
@@ -12,21 +12,25 @@ const request = range.request.encode(range.request.create({ key: Buffer.from('k'
 const attempt = { timeoutMs: undefined, signal: undefined, metadata: { [valuesOnlyHeader]: 'true' } };
 const listener = { decode: RangeResponse.decode, succeeded: () => {}, failed: Promise.reject };
 
-/** Attaches to an owner whose feed never changes. */
+/** Attaches to an owner whose feed invalidates nothing. */
 function attach() {
   const clock = new ManualClock();
   clock.advance(1_000);
-  let bytes: Uint8Array = Buffer.alloc(0);
-  const append = (first: Uint8Array): void => {
-    bytes = first;
+  let bytes = Buffer.alloc(0);
+  const append = (more: Uint8Array): void => {
+    bytes = Buffer.concat([bytes, more]);
   };
-  new ChangeFeed(clock, { name: 'feed', exists: () => true, append, revoke: () => {} }).flush(1);
-  const read = (target: Uint8Array): boolean => Buffer.from(bytes).copy(target) > 0;
+  const feed = new ChangeFeed(clock, { name: 'feed', exists: () => true, append, revoke: () => {} });
+  feed.flush(1);
+  const read = (target: Uint8Array, position: number): boolean => bytes.copy(target, 0, position) > 0;
   const directory = { openChangeFile: () => ({ sizeBytes: () => bytes.length, read, close: () => {} }) };
   const renew = vi.fn(() => Promise.resolve(encodeMessage({ feed: 'feed' })));
   const get = vi.fn(() => Promise.resolve(RangeResponse.encode(RangeResponse.create())));
   const unary: Channel['unary'] = (path) => (path === sharedPaths.renewCache ? renew() : get());
-  const channel = new AttachedChannel({ unary } as Channel, { clock, capacityBytes: 65_536, directory });
+  const events = new Mailbox<Buffer>();
+  const bidiStream = (): BidiStream => ({ responses: events, send: () => {}, end: () => {}, cancel: () => {} });
+  const connection: Partial<Channel> = { unary, bidiStream };
+  const channel = new AttachedChannel(connection as Channel, { clock, capacityBytes: 65_536, directory });
   /** Lets time pass, and resolves with whether the next get is a hit. */
   const isHitAfter = async (delayMs: number): Promise<boolean> => {
     clock.advance(delayMs);
@@ -34,7 +38,7 @@ function attach() {
     await channel.readCache.call(range.path, request, attempt, listener);
     return get.mock.calls.length === 0;
   };
-  return { clock, renew, isHitAfter };
+  return { clock, feed, events, channel, renew, isHitAfter };
 }
 
 test('has hits for as long as the owner renews them, and for 400 ms after its last response', async () => {
@@ -44,6 +48,18 @@ test('has hits for as long as the owner renews them, and for 400 ms after its la
   renew.mockReturnValue(new Promise(() => {}));
   for (const delayMs of [200, 199, 1]) hits.push(await isHitAfter(delayMs));
   expect(hits).toEqual([false, false, true, true, true, true, true, false]);
+});
+
+test('with a watch, sends the first get after each applied entry to the owner, behind its events', async () => {
+  const { feed, events, channel, isHitAfter } = attach();
+  const { responses } = channel.bidiStream(services.watch.methods.watch.path, attempt);
+  for (let i = 0; i < 3; i++) await isHitAfter(0);
+  feed.flush(2);
+  expect([await isHitAfter(0), await isHitAfter(0)]).toEqual([false, true]);
+  events.end();
+  await responses.next();
+  feed.flush(3);
+  expect(await isHitAfter(1)).toBe(true);
 });
 
 test('stops renewing once there are no gets', async () => {
