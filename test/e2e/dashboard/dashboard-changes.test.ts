@@ -209,10 +209,12 @@ test('explains a compacted past, and fits the search form on a phone with large 
   const dashboard = await fixture.open(url, 'keys?at=1', { viewport: { width: 390, height: 844 } });
   const { page } = dashboard;
   await page.getByText('the history at that revision has been compacted').waitFor();
-  await page.evaluate(`document.documentElement.style.fontSize = '24px'`);
-  const [prefix, separator] = await Promise.all(
-    ['Key prefix', 'Separator'].map(async (label) => (await page.getByLabel(label).boundingBox())!),
-  );
-  expect(prefix!.x + prefix!.width <= separator!.x || prefix!.y + prefix!.height <= separator!.y).toBe(true);
-  expect(await dashboard.horizontalOverflow()).toBeLessThanOrEqual(0);
+  for (const size of ['18px', '20px', '24px']) {
+    await page.evaluate(`document.documentElement.style.fontSize = '${size}'`);
+    const [prefix, separator] = await Promise.all(
+      ['Key prefix', 'Separator'].map(async (label) => (await page.getByLabel(label).boundingBox())!),
+    );
+    expect(prefix!.x + prefix!.width <= separator!.x || prefix!.y + prefix!.height <= separator!.y, size).toBe(true);
+    expect(await dashboard.horizontalOverflow(), size).toBeLessThanOrEqual(0);
+  }
 });

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { retryDeadJobs } from '../keys/queue-changes.ts';
-import { QueueLocation } from '../keys/queues.ts';
+import { removeDeadJob, retryDeadJobs } from '../keys/queue-changes.ts';
+import { type JobRecord, QueueLocation } from '../keys/queues.ts';
 import { requestRun } from '../keys/schedule-changes.ts';
 import { standbyGroups } from '../keys/standby.ts';
 import { deleteKey, writeKey } from '../keys/version.ts';
@@ -82,6 +82,16 @@ test('does not deny a change that may have conflicted with itself', async () => 
   serve(conflictWith('v'), conflictWith(undefined));
   expect((await failure(writeKey('k', 'v', 3))).text).toBe('Nothing left to do: the key already has this value.');
   expect((await failure(deleteKey('k', 3))).text).toBe('Nothing left to do: the key is already deleted.');
+});
+
+test('does not deny a change whose resent copy the member rejects', async () => {
+  serve(
+    () => memberError(404, 5, 'etcdserver: requested lease not found'),
+    () => Response.json({ header }),
+  );
+  const job = { id: 'a', modRevision: 5 } as JobRecord;
+  const open = { isRejected: false, text: expect.stringMatching(/^Rejected: .*may have been applied and then resent/) };
+  expect([await failure(call('lease/revoke')), await failure(removeDeadJob(queue, job))]).toEqual([open, open]);
 });
 
 test('a rejected retry does not settle an earlier attempt', async () => {

@@ -5,8 +5,11 @@
 import { GatewayError } from './gateway.ts';
 import { repeatErrors } from './member-errors.ts';
 
-/** The error of an action that changed nothing, such as a transaction whose comparison failed. */
+/** The error of an action that changed nothing, such as one with invalid input. */
 export class RejectedError extends Error {}
+
+/** A rejection because of a state that an earlier copy of the same request can have caused. */
+export class ConflictError extends RejectedError {}
 
 /** The error of an action whose result is already in place, possibly because of an earlier copy of its request. */
 export class AlreadyDoneError extends Error {}
@@ -63,7 +66,7 @@ export function failureOf(error: unknown, { label, previous }: FailureContext): 
     return { isRejected: false, text };
   }
   // Browsers and proxies resend a request whose connection broke, without telling the page.
-  if (error instanceof GatewayError && repeatErrors.has(error.reason)) {
+  if (error instanceof ConflictError || (error instanceof GatewayError && repeatErrors.has(error.reason))) {
     const text = `Rejected: ${reason}. If that is new, this request may have been applied and then resent.`;
     return { isRejected: false, text };
   }

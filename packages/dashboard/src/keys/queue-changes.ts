@@ -2,7 +2,7 @@
 import { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '@quorate/recipes/browser';
 import { call, GatewayError, rangeReader } from '../api/gateway.ts';
 import { numberOf, type TxnResponse } from '../api/messages.ts';
-import { AlreadyDoneError, beforeAnyChange, errorOfSteps, RejectedError } from '../api/outcome.ts';
+import { AlreadyDoneError, beforeAnyChange, ConflictError, errorOfSteps, RejectedError } from '../api/outcome.ts';
 import { fromBase64, fromText, toBase64 } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
 import { type JobRecord, jobPageSize, type ListedJob, type QueueLocation, recordOf } from './queues.ts';
@@ -34,19 +34,19 @@ export async function cancelJob(queue: QueueLocation, { id, entry, worker }: Lis
     if (error instanceof GatewayError && rejectedPutCodes.includes(error.code)) return cancel();
     throw error;
   });
-  if (!isCanceled) throw new RejectedError('the job has finished or changed its state');
+  if (!isCanceled) throw new ConflictError('the job has finished or changed its state');
 }
 
 /** Makes a dead job ready again. Rejects if it has changed or a live job has its ID. */
 export async function retryDeadJob(queue: QueueLocation, job: JobRecord): Promise<void> {
   if (await commit(queue, retryDeadTxn(queue.keys, job, Date.now()))) return;
-  throw new RejectedError('the job was already retried or removed, or another job with this ID is in the queue');
+  throw new ConflictError('the job was already retried or removed, or another job with this ID is in the queue');
 }
 
 /** Deletes a dead job. Rejects if it has changed. */
 export async function removeDeadJob(queue: QueueLocation, job: JobRecord): Promise<void> {
   if (await commit(queue, removeDeadTxn(queue.keys, job))) return;
-  throw new RejectedError('the job was already retried or removed');
+  throw new ConflictError('the job was already retried or removed');
 }
 
 /**

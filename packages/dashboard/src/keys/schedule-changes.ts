@@ -9,7 +9,7 @@ import {
 } from '@quorate/recipes/browser';
 import { call } from '../api/gateway.ts';
 import { type KeyValue, numberOf, type TxnResponse } from '../api/messages.ts';
-import { AlreadyDoneError, beforeAnyChange, RejectedError } from '../api/outcome.ts';
+import { AlreadyDoneError, beforeAnyChange, ConflictError, RejectedError } from '../api/outcome.ts';
 import { fromBase64, toLossyText } from '../text/bytes.ts';
 import { commit } from './queue-changes.ts';
 import { type QueueLocation, readRanges } from './queues.ts';
@@ -26,7 +26,7 @@ export async function requestRun(queue: QueueLocation): Promise<void> {
   const id = `requested-${crypto.getRandomValues(new BigUint64Array(1))[0]!.toString(16)}`;
   const request = { id, nowMs: Date.now(), attempts, backoffMs };
   if (await commit(queue, requestRunTxn(keys, parse<LastRun>(record), numberOf(record.mod_revision), request))) return;
-  throw new RejectedError('another run has not finished, and runs never overlap');
+  throw new ConflictError('another run has not finished, and runs never overlap');
 }
 
 /** Rejects if a process declares the schedule or executes a run. */
