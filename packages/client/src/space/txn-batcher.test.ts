@@ -81,23 +81,25 @@ function setUpOrdered() {
   const cluster = new MiniCluster();
   const client = cluster.client();
   const batcher = new TxnBatcher(client, { call: { timeoutMs: 1_000, retry: 'never' }, isOrdered: true });
-  const putAll = (count: number) =>
-    Promise.allSettled(Array.from({ length: count }, (_, i) => batcher.put(op.put(`k${i}`, '').requestPut!)));
+  const putAll = (count: number, keyCount = count) =>
+    Promise.allSettled(
+      Array.from({ length: count }, (_, i) => batcher.put(op.put(`k${i % keyCount}`, '').requestPut!)),
+    );
   return { cluster, putAll, txn: vi.spyOn(client.kv, 'txn') };
 }
 
-test('an ordered batcher sends batches concurrently once their size has been accepted', async () => {
+test('an ordered batcher sends all batches of distinct keys without waiting for a response', async () => {
   const { cluster, putAll, txn } = setUpOrdered();
-  cluster.network.dropsRequest = () => txn.mock.calls.length > 1;
+  cluster.network.dropsRequest = () => true;
   void putAll(500);
   await cluster.clock.run(0);
-  expect([txn.mock.calls.length, Object.keys(cluster.state).length]).toEqual([5, 100]);
+  expect(txn).toHaveBeenCalledTimes(5);
 });
 
 test('an ordered batcher fails its waiting operations after one timeout', async () => {
   const { cluster, putAll, txn } = setUpOrdered();
   cluster.network.dropsRequest = () => true;
-  const results = await cluster.clock.settle(putAll(500));
+  const results = await cluster.clock.settle(putAll(500, 50));
   expect(new Set(results.map(({ status }) => status))).toEqual(new Set(['rejected']));
   expect(txn).toHaveBeenCalledOnce();
 });

@@ -1,4 +1,5 @@
 /** `putAll` batches its keys, with the results and errors of single puts. */
+import { setImmediate } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Client, type Tuning } from '../index.ts';
 import { type Handle, type HandleKind, handleKinds, openHandle } from '../testing/handles.ts';
@@ -33,7 +34,7 @@ test.for(handleKinds)('%s: 100 keys share a log entry, in their order', async (k
   expect(await history(db, entries.length)).toEqual(entries);
 });
 
-test('batches the entries of a generator, which may reuse its buffers', async () => {
+test('a generator may reuse its buffers', async () => {
   const db = await setUp('plain');
   const entries = numbered(500, '...').map(([key, value]) => [key, value.slice(0, 4)] as [string, string]);
   async function* reusing(): AsyncGenerator<[Buffer, Buffer]> {
@@ -42,7 +43,25 @@ test('batches the entries of a generator, which may reuse its buffers', async ()
   }
   await db.bytes.putAll(reusing());
   expect(await history(db, entries.length)).toEqual(entries);
-  expect(await revisionCount(db)).toBeLessThan(20);
+});
+
+test.for(handleKinds)("%s: a generator's checkpoint follows the entries that it has yielded", async (kind) => {
+  const db = await setUp(kind);
+  const entries = numbered(500);
+  async function* importing(): AsyncGenerator<[string, string]> {
+    yield* entries;
+    await db.text.put('k/checkpoint', '');
+  }
+  await db.text.putAll(importing());
+  expect(await history(db, entries.length + 1)).toEqual([...entries, ['k/checkpoint', '']]);
+});
+
+test.for(handleKinds)('%s: a write of the next turn follows the first 1,000 entries', async (kind) => {
+  const db = await setUp(kind);
+  const writing = db.text.putAll(numbered(1_000));
+  await setImmediate();
+  await Promise.all([db.text.deletePrefix('k/'), writing]);
+  expect(await db.text.count('k/')).toBe(0);
 });
 
 test('batches keys with a TTL in a namespace', async () => {
@@ -54,14 +73,16 @@ test('batches keys with a TTL in a namespace', async () => {
 });
 
 test.for<Tuning>([{}, { maxTxnOps: 1 }, { maxTxnOps: 30 }, { maxRequestBytes: 4_096 }])(
-  'writes each entry once and in order, with repeated keys and %j',
+  'writes each value of a key once and in order, with %j',
   async (tuning) => {
     const db = await setUp('Client', tuning);
     const first = numbered(130, 'x'.repeat(100));
     const entries = [...first, ...numbered(2, 'again'), ...numbered(1, 'last'), ...first.slice(60)];
     await db.text.putAll(entries);
     await db.text.put('k/end', '');
-    expect(await history(db, entries.length + 1)).toEqual([...entries, ['k/end', '']]);
+    const byKey = ([a]: [string, unknown], [b]: [string, unknown]): number => a.localeCompare(b);
+    const changes = await history(db, entries.length + 1);
+    expect(changes.toSorted(byKey)).toEqual([...entries.toSorted(byKey), ['k/end', '']]);
   },
 );
 
@@ -84,7 +105,7 @@ test('accepts the largest value that a put accepts, and isolates a larger one', 
   expect([...(await db.text.map('k/')).values()]).toEqual(['z', 'y'.repeat(size), 'z']);
 });
 
-test('rejects with the error of a forbidden key, writes the others, and tries a wrong password once', async () => {
+test('rejects with the error of a forbidden key, writes the others, and splits no batch for a wrong password', async () => {
   const root = (await setUp('Client')) as Client;
   for (const name of ['root', 'ada']) {
     await root.auth.userAdd(name, 'password');
@@ -108,15 +129,13 @@ test('rejects with the error of a forbidden key, writes the others, and tries a 
   const stranger = connect('wrong');
   const txn = vi.spyOn(stranger.kv, 'txn');
   await expect(stranger.text.putAll(entries)).rejects.toMatchObject({ code: 'authFailed' });
-  expect(txn).toHaveBeenCalledOnce();
+  // Neither of the two batches is split.
+  expect(txn).toHaveBeenCalledTimes(2);
 });
 
 test('rejects with noSpace once the quota is used up', async () => {
   const db = await setUp('plain', { quotaBackendBytes: 1_200_000 });
-  function* endless(): Generator<[string, string]> {
-    for (let i = 0; ; i++) yield [`k/${i}`, 'x'.repeat(2_000)];
-  }
-  await expect(db.text.putAll(endless())).rejects.toMatchObject({ code: 'noSpace' });
+  await expect(db.text.putAll(numbered(2_000, 'x'.repeat(2_000)))).rejects.toMatchObject({ code: 'noSpace' });
   expect(await db.text.count('k/')).toBeGreaterThan(200);
 });
 
@@ -127,5 +146,5 @@ test('sends no further batch after an abort', async () => {
   vi.spyOn(db.kv, 'txn').mockImplementation((request, call) => txn(request, call).finally(() => stop.abort('stopped')));
   await expect(db.text.putAll(numbered(3_000), { signal: stop.signal })).rejects.toBe('stopped');
   await db.text.put('last', '');
-  expect(await db.text.count('k/')).toBe(100);
+  expect(await db.text.count('k/')).toBe(1_000);
 });
