@@ -1,5 +1,5 @@
 /** Hash-based routing, as in `#/keys?prefix=app/`. Query values are byte strings, like keys. */
-import { useEffect, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { type ByteString, percentDecode, percentEncode } from './text/bytes.ts';
 
 export type Query = Readonly<Record<string, ByteString | undefined>>;
@@ -56,7 +56,8 @@ function readRoute(): Route {
 
 export function useRoute(): Route {
   const [route, setRoute] = useState(readRoute);
-  useEffect(() => {
+  // A later subscription would miss a navigation that follows the first render.
+  useLayoutEffect(() => {
     const read = (): void => setRoute(readRoute());
     addEventListener('hashchange', read);
     return () => removeEventListener('hashchange', read);

@@ -5,8 +5,8 @@
 import { join } from 'node:path';
 import { env, execPath } from 'node:process';
 import { Deferred } from '@quorate/base';
-import type { Locator, Page } from 'playwright-core';
-import { op } from 'quorate/client';
+import type { Locator, Page, Route } from 'playwright-core';
+import { Client, op } from 'quorate/client';
 import { Queue } from 'quorate/queue';
 import { schedule } from 'quorate/scheduler';
 import { expect, onTestFinished, test } from 'vitest';
@@ -45,12 +45,25 @@ test('measures what fills a store, also in its history, and offers the repairs',
   const jobBytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
   const jobs = ['queue/mails/job/', `${(jobBytes / 2 ** 20).toFixed(1)} MiB`, String(kvs.length)];
 
-  const { page } = await fixture.open(url);
+  const dashboard = await fixture.open(url, 'cluster', { hasClock: true });
+  const { page } = dashboard;
   const card = page.getByRole('article').filter({ hasText: 'Writes are rejected' });
   await card.getByRole('button', { name: 'Show largest keys' }).click();
   expect(await firstRow(page, 'Largest')).toEqual(jobs);
 
+  // The result outlasts a visit to one of its links, and the keys that it has measured.
+  await card.getByRole('link', { name: 'queue/mails/job/' }).click();
+  await page.getByRole('region', { name: 'Keys' }).waitFor();
   await client.kv.delete('queue/', { prefix: true });
+  await page.clock.setSystemTime(Date.now() + 330_000);
+  await page.goBack();
+  await card
+    .getByText(/as measured at .+ \([56] min ago\)/)
+    .first()
+    .waitFor();
+  expect(await firstRow(page, 'Largest')).toEqual(jobs);
+
+  await dashboard.skipToNextPoll();
   await page.getByText(/including [\d.]+ MiB of history/).waitFor();
   await card.getByRole('button', { name: 'Measure again' }).click();
   expect(await firstRow(page, 'Largest writes')).toEqual(jobs);
@@ -138,11 +151,14 @@ test('follows the active job while their number stays the same', needsChromium, 
   const released = { first: new Deferred<void>(), second: new Deferred<void>() };
   for (const id of Object.keys(released)) await queue.add({}, { id });
   const worker = queue.work(({ id }) => released[id as keyof typeof released].promise);
-  const { page } = await fixture.open(url, 'queues?queue=renders');
+  const dashboard = await fixture.open(url, 'queues?queue=renders', { hasClock: true });
+  const { page } = dashboard;
   await page.getByRole('button', { name: 'Active (1)' }).click();
   const running = page.getByRole('article').filter({ hasText: 'Running on' }).getByRole('link');
   await expect.poll(() => running.allInnerTexts(), pollOptions).toEqual(['first']);
   released.first.resolve();
+  await expect.poll(async () => (await queue.get('second'))?.state, pollOptions).toBe('active');
+  await dashboard.skipToNextPoll();
   await expect.poll(() => running.allInnerTexts(), pollOptions).toEqual(['second']);
   released.second.resolve();
   await worker.close();
@@ -174,7 +190,8 @@ test('shows more keys once per page, and says when that fails', needsChromium, a
   const { client, url } = await fixture.shared();
   const keys = numbered('paged/', 650);
   await Promise.all(keys.map((key) => client.kv.put(key, '')));
-  const { page } = await fixture.open(url, 'keys?prefix=paged/');
+  const dashboard = await fixture.open(url, 'keys?prefix=paged/', { hasClock: true });
+  const { page } = dashboard;
   const rows = page.getByRole('region', { name: 'Keys' }).getByRole('listitem');
   const more = page.getByRole('button', { name: 'Show more' });
   await more.waitFor();
@@ -183,9 +200,61 @@ test('shows more keys once per page, and says when that fails', needsChromium, a
   await page.getByText(/Loading failed: .+ The data below is from/).waitFor();
   expect(await rows.count()).toBe(200);
   await page.unroute('**/v3/kv/range');
+  await dashboard.skipToNextPoll();
   await expect
     .poll(() => rows.allInnerTexts(), pollOptions)
     .toEqual(keys.slice(0, 400).map((key) => key.slice('paged/'.length)));
+});
+
+test('gives up on a request without a response, but waits for a long action', needsChromium, async () => {
+  const { client, url } = await fixture.shared();
+  await client.text.put('silent', 'old');
+  const dashboard = await fixture.open(url, 'keys?prefix=silent&key=silent', { hasClock: true });
+  const { page } = dashboard;
+  const detail = page.getByRole('region', { name: 'Selected key' });
+  /** Holds back the request to `path` that `trigger` causes and that contains `body`, and then skips time. */
+  const hold = async (path: string, trigger: () => Promise<void>, skippedMs: number, body = ''): Promise<Route> => {
+    const held = new Deferred<Route>();
+    await page.route(`**/v3/${path}`, (route) =>
+      route.request().postData()?.includes(body) ? held.resolve(route) : route.fallback(),
+    );
+    await trigger();
+    const route = await held.promise;
+    await page.clock.fastForward(skippedMs);
+    return route;
+  };
+  await detail.getByText('old', { exact: true }).waitFor();
+  await hold('kv/range', () => dashboard.skipToNextPoll(), 20_000, `{"key":"${btoa('silent')}","revision"`);
+  await detail.getByText(/Loading failed: this member is not responding. The data below is from/).waitFor();
+
+  await hold('kv/txn', () => confirm(detail, 'Delete key'), 20_000);
+  await page.getByText('Not confirmed: this member is not responding.').waitFor();
+  await page.getByRole('button', { name: 'Cancel' }).click();
+
+  await dashboard.go('maintenance');
+  const defragment = await hold(
+    'maintenance/defragment',
+    () => confirm(page.getByRole('main'), 'Defragment m1'),
+    3_000_000,
+  );
+  await defragment.continue();
+  await page.getByText('Defragmented m1.').waitFor();
+});
+
+test('reports no success for a prefix that has vanished, or without an alarm', needsChromium, async () => {
+  const { client, url } = await fixture.shared();
+  await client.kv.put('vanished/key', '');
+  const dashboard = await fixture.open(url, 'keys?prefix=vanished/');
+  const { page } = dashboard;
+  const dialog = page.getByRole('dialog');
+  await page.getByRole('button', { name: 'Delete 1 key…' }).click();
+  await client.kv.delete('vanished/key');
+  await dialog.getByRole('button', { name: 'Delete 1 key' }).click();
+  await dialog.getByText('Nothing left to do: no key has this prefix.').waitFor();
+  await dialog.getByRole('button', { name: 'Cancel' }).click();
+  await dashboard.go('maintenance');
+  await confirm(page.getByRole('main'), 'Disarm alarms');
+  await dialog.getByText('Nothing left to do: no alarm is active.').waitFor();
 });
 
 test('compacts to a revision as the page prints it, and rejects other text', needsChromium, async () => {
@@ -247,7 +316,8 @@ async function freeUrls(): Promise<readonly [string, string]> {
 test('prints a command with which a new member joins', needsChromium, async () => {
   const { url } = await fixture.shared();
   const [peerUrl, clientUrl] = await freeUrls();
-  const { page } = await fixture.open(url, 'maintenance');
+  const dashboard = await fixture.open(url, 'maintenance', { hasClock: true });
+  const { page } = dashboard;
   await page.getByRole('button', { name: 'Add member…' }).click();
   const dialog = page.getByRole('dialog');
   await dialog.getByLabel('Name').fill("bob's host");
@@ -259,11 +329,12 @@ test('prints a command with which a new member joins', needsChromium, async () =
   await dialog.waitFor({ state: 'detached' });
   expect(await printed.innerText()).toBe(command);
   await startMember(command, clientUrl);
+  await dashboard.skipToNextPoll();
   await page.getByRole('row', { name: "bob's host learner" }).waitFor();
   expect(await printed.count()).toBe(0);
 });
 
-test("shows a learner's own status and keys", needsChromium, async () => {
+test("shows a learner's own status and keys, and says that it accepts no login", needsChromium, async () => {
   const { client, cluster } = await fixture.shared();
   const [peerUrl, clientUrl] = await freeUrls();
   await client.kv.put('replicated', 'to the learner');
@@ -277,6 +348,12 @@ test("shows a learner's own status and keys", needsChromium, async () => {
   expect(await page.getByText(/not responding|accepting reads and writes/).count()).toBe(0);
   await dashboard.go('keys?key=replicated');
   await page.getByText('to the learner').waitFor();
+
+  await enableUsers(cluster.endpoints[0]!, []);
+  const root = new Client({ endpoints: cluster.endpoints, username: 'root', password: 'root' });
+  onTestFinished(async () => void (await root.auth.disable().finally(() => root.close())));
+  await page.reload();
+  await page.getByText('This member is a learner, which accepts no login.').waitFor();
 });
 
 test('shows a limited user the leases of the keys that it can read', needsChromium, async () => {
@@ -297,9 +374,11 @@ test('shows a limited user the leases of the keys that it can read', needsChromi
 
 test('makes no claim about health once its member has stopped', needsChromium, async () => {
   const { cluster, url } = await fixture.shared();
-  const { page } = await fixture.open(url);
+  const dashboard = await fixture.open(url, 'cluster', { hasClock: true });
+  const { page } = dashboard;
   await page.getByText('The cluster is accepting reads and writes').waitFor();
   await cluster.members[0]!.kill('SIGKILL');
+  await dashboard.skipToNextPoll();
   await page.getByText('No response since').waitFor();
   await expect.poll(() => page.getByText('✓').count(), pollOptions).toBe(0);
   await page.getByText("The cluster's health is unknown").waitFor();

@@ -1,7 +1,8 @@
 /** Tests in Chromium how the dashboard shows changes of keys: in a watch, in the key list and in a key's history. */
+import { rmSync } from 'node:fs';
 import type { Locator, Page } from 'playwright-core';
-import { op } from 'quorate/client';
-import { expect, test } from 'vitest';
+import { Client, op } from 'quorate/client';
+import { expect, onTestFinished, test } from 'vitest';
 import { DashboardFixture, needsChromium, pollOptions } from '../../support/dashboard/dashboard-fixture.ts';
 
 const fixture = new DashboardFixture();
@@ -134,7 +135,8 @@ test('keeps a watch and an edit through the loss of the leader', needsChromium, 
 test('drops a deleted key from the list and the count, and extends an open history', needsChromium, async () => {
   const { client, url } = await fixture.shared();
   for (const key of ['list/a', 'list/b']) await client.text.put(key, 'first');
-  const { page } = await fixture.open(url, 'keys?prefix=list/&key=list/a');
+  const dashboard = await fixture.open(url, 'keys?prefix=list/&key=list/a', { hasClock: true });
+  const { page } = dashboard;
   const listing = page.getByRole('region', { name: 'Keys' });
   await listing.getByText('2 keys', { exact: true }).waitFor();
   await press(page, 'Delete key…');
@@ -143,6 +145,7 @@ test('drops a deleted key from the list and the count, and extends an open histo
   await expect.poll(() => listing.getByRole('listitem').allInnerTexts(), pollOptions).toEqual(['b']);
   await page.getByRole('heading', { name: 'Deleted at' }).waitFor();
   await client.text.put('list/a', 'second');
+  await dashboard.skipToNextPoll();
   await expect
     .poll(
       async () => (await page.locator('.history h3').allInnerTexts()).map((text) => text.split(' ')[0]),
@@ -168,7 +171,8 @@ test('restores the exact bytes of a version, unless the key has changed', needsC
   const bytes = Buffer.concat([Buffer.from('a\r\nمی\u200cخواهم\n'), Buffer.from([0, 0xff, 0x0a])]);
   await client.kv.put('restored', bytes);
   await client.kv.delete('restored');
-  const { page } = await fixture.open(url, 'keys?key=restored');
+  const dashboard = await fixture.open(url, 'keys?key=restored', { hasClock: true });
+  const { page } = dashboard;
   const dialog = page.getByRole('dialog');
   const restoreOldest = (): Promise<void> => press(page.locator('.history > li').last(), 'Restore…');
   await press(page, 'History');
@@ -177,10 +181,13 @@ test('restores the exact bytes of a version, unless the key has changed', needsC
   await page.getByText('Restored at revision').waitFor();
   expect((await client.kv.get('restored')).kvs[0]?.value).toEqual(bytes);
 
+  await page.locator('.history > li').nth(2).waitFor();
   await client.text.put('restored', 'newer');
+  await dashboard.skipToNextPoll();
   await page.locator('.history > li').nth(3).waitFor();
   await restoreOldest();
   await client.text.put('restored', 'newest');
+  await dashboard.skipToNextPoll();
   // The dialog must compare with the version that the user saw, although the history has moved on.
   await page.locator('.history > li').nth(4).waitFor();
   await press(dialog, 'Restore');
@@ -190,6 +197,31 @@ test('restores the exact bytes of a version, unless the key has changed', needsC
   await press(dialog, 'Restore');
   await dialog.waitFor({ state: 'detached' });
   expect((await client.kv.get('restored')).kvs[0]?.value).toEqual(bytes);
+});
+
+test('restores a version beyond the first page of the history, and one of a past state', needsChromium, async () => {
+  const { client, url } = await fixture.shared();
+  await client.kv.compact((await client.kv.put('hot', 'good')).header.revision);
+  const { revision } = (await client.kv.put('hot', 'better')).header;
+  await Promise.all(Array.from({ length: 501 }, (_, i) => client.kv.put('hot', `bad ${i}`)));
+  const dashboard = await fixture.open(url, 'keys?key=hot');
+  const { page } = dashboard;
+  const restore = async (scope: Page | Locator): Promise<string | undefined> => {
+    await press(scope, 'Restore…');
+    await press(page.getByRole('dialog'), 'Restore');
+    await page.getByRole('dialog').waitFor({ state: 'detached' });
+    return client.text.get('hot');
+  };
+  await press(page, 'History');
+  await press(page, `Versions before revision ${revision + 2}`);
+  const entries = page.locator('.history > li');
+  await expect.poll(() => entries.count(), pollOptions).toBe(3);
+  expect(await page.getByText('(current)').count()).toBe(0);
+  expect(await restore(entries.last())).toBe('good');
+
+  await dashboard.go(`keys?key=hot&at=${revision}`);
+  await page.getByText(`As of revision ${revision}:`).waitFor();
+  expect(await restore(page)).toBe('better');
 });
 
 test('shows a change at the end of a long line, and one of whitespace in JSON', needsChromium, async () => {
@@ -217,4 +249,35 @@ test('explains a compacted past, and fits the search form on a phone with large 
     expect(prefix!.x + prefix!.width <= separator!.x || prefix!.y + prefix!.height <= separator!.y, size).toBe(true);
     expect(await dashboard.horizontalOverflow(), size).toBeLessThanOrEqual(0);
   }
+});
+
+test('does not continue a watch or a history in a store that was wiped', needsChromium, async () => {
+  const { client, cluster, url } = await fixture.shared();
+  const member = cluster.members[0]!;
+  const { page: watch } = await fixture.open(url, 'watch');
+  await startWatch(watch, 'wiped');
+  await client.text.put('wiped', 'old');
+  const { revision } = (await client.kv.put('wiped', 'old store')).header;
+  await expectValues(watch, ['old', 'old store']);
+  const dashboard = await fixture.open(url, 'keys?key=wiped', { hasClock: true });
+  const { page } = dashboard;
+  await press(page, 'History');
+  await page.getByText('added: old store').waitFor();
+
+  // The watch sees the revision go back, but the history reaches the new store only after it has caught up.
+  await page.route('**/v3/watch', (route) => route.abort());
+  await member.kill('SIGKILL');
+  rmSync(member.options.directory, { recursive: true });
+  member.start();
+  await member.healthy();
+  const warning = watch.getByText(/The watch stopped: the cluster is back at revision 1, so it was wiped/);
+  await warning.waitFor();
+  const fresh = new Client({ endpoints: cluster.endpoints });
+  onTestFinished(() => fresh.close());
+  await fresh.text.put('wiped', 'new store');
+  await Promise.all(Array.from({ length: revision }, () => fresh.kv.put('other', '')));
+  await page.unrouteAll();
+  await dashboard.skipToNextPoll();
+  await page.locator('.history').getByText('new store').waitFor();
+  expect([await page.locator('.history > li').count(), await warning.count()]).toEqual([1, 1]);
 });

@@ -5,7 +5,8 @@ import { readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
-import type { Locator, Page } from 'playwright-core';
+import { Deferred } from '@quorate/base';
+import type { Locator, Page, Route } from 'playwright-core';
 import { Client } from 'quorate/client';
 import { Queue } from 'quorate/queue';
 import { expect, onTestFinished, test } from 'vitest';
@@ -55,6 +56,40 @@ test('keeps an edit through navigation, and asks before a reload', needsChromium
   expect(dashboard.errors).toEqual([]);
 });
 
+test('shows an edit while the member does not respond', needsChromium, async () => {
+  const { client, url } = await fixture.shared();
+  await client.text.put('offline', 'old');
+  const dashboard = await fixture.open(url, 'keys?key=offline');
+  const { page } = dashboard;
+  await edit(page, 'draft');
+  await dashboard.visit('Watch');
+  await page.route('**/v3/**', (route) => route.abort());
+  await dashboard.visit('Keys');
+  await page.getByRole('region', { name: 'Selected key' }).getByText('Loading failed').waitFor();
+  expect(await editor(page).inputValue()).toBe('draft');
+  expect(await page.getByRole('article', { name: 'Conflict' }).count()).toBe(0);
+});
+
+test("asks before Escape discards a dialog's input", needsChromium, async () => {
+  const { url } = await fixture.shared();
+  const { page } = await fixture.open(url, 'keys');
+  const closed = (): Promise<void> => page.locator('dialog').waitFor({ state: 'detached' });
+  const pressEscape = (answer: 'accept' | 'dismiss'): Promise<unknown> =>
+    Promise.all([page.waitForEvent('dialog').then((question) => question[answer]()), page.keyboard.press('Escape')]);
+  // Playwright would dismiss a question, which would keep the dialog open.
+  await press(page, 'Add key…');
+  await page.keyboard.press('Escape');
+  await closed();
+  await press(page, 'Add key…');
+  await editor(page).fill('typed');
+  for (const _ of [1, 2]) {
+    await pressEscape('dismiss');
+    expect(await editor(page).inputValue()).toBe('typed');
+  }
+  await pressEscape('accept');
+  await closed();
+});
+
 test('keeps an edit whose key is modified and then deleted', needsChromium, async () => {
   const { client, url } = await fixture.shared();
   await client.text.put('contested', 'old');
@@ -81,10 +116,12 @@ test('keeps a dialog open when its job leaves the list', needsChromium, async ()
   const { client, url } = await fixture.shared();
   const queue = new Queue(client, 'leaving');
   for (const id of ['first', 'second']) await queue.add({}, { id });
-  const { page } = await fixture.open(url, 'queues?queue=leaving');
+  const dashboard = await fixture.open(url, 'queues?queue=leaving', { hasClock: true });
+  const { page } = dashboard;
   const job = page.getByRole('article', { name: 'Job first' }).filter({ hasText: 'Cancel job…' });
   await press(job, 'Cancel job…');
   await queue.cancel('first');
+  await dashboard.skipToNextPoll();
   await job.waitFor({ state: 'detached' });
   expect(await page.getByRole('dialog').count()).toBe(1);
 });
@@ -92,7 +129,8 @@ test('keeps a dialog open when its job leaves the list', needsChromium, async ()
 test('keeps a dialog and its input while the store fills', needsChromium, async () => {
   const quotaBytes = 8 * 2 ** 20;
   const { client, url } = await fixture.start(1, ['--quota-backend-bytes', String(quotaBytes)]);
-  const { page } = await fixture.open(url);
+  const dashboard = await fixture.open(url, 'cluster', { hasClock: true });
+  const { page } = dashboard;
   let count = 0;
   const fillTo = async (share: number): Promise<void> => {
     const usedBytes = async (): Promise<number> => {
@@ -100,6 +138,7 @@ test('keeps a dialog and its input while the store fills', needsChromium, async 
       return Number(((await response.json()) as { dbSizeInUse: string }).dbSizeInUse);
     };
     while ((await usedBytes()) < share * quotaBytes) await client.kv.put(`fill/${count++}`, Buffer.alloc(100_000));
+    await dashboard.skipToNextPoll();
   };
   await fillTo(0.85);
   const title = page.locator('.finding h2', { hasText: '% full' });
@@ -127,7 +166,7 @@ async function withUsers(): Promise<{ readonly url: string; readonly root: Clien
 }
 
 async function openAs(user: string, url: string, route: string): Promise<DashboardPage> {
-  const dashboard = await fixture.open(url, route);
+  const dashboard = await fixture.open(url, route, { hasClock: true });
   await dashboard.logIn(user, user);
   await dashboard.page.getByRole('button', { name: 'Log out' }).waitFor();
   return dashboard;
@@ -159,6 +198,7 @@ test('keeps an edit and a dialog through the end of a login, and says what faile
   await press(page, 'Add key…');
   await page.getByRole('dialog').getByLabel('Key').fill('alice/new');
   await root.auth.userChangePassword('alice', 'alice');
+  await dashboard.skipToNextPoll();
   await dashboard.logIn('alice', 'alice');
   await press(page.getByRole('dialog'), 'Add key');
   await page.getByText('Added alice/new.').waitFor();
@@ -173,6 +213,7 @@ test("shows the next user nothing of the previous one's work", needsChromium, as
   const { page } = dashboard;
   await edit(page, 'draft');
   await root.auth.userChangePassword('alice', 'alice');
+  await dashboard.skipToNextPoll();
   await dashboard.logIn('bob', 'bob');
   await page.getByText('bob cannot read all of these keys').waitFor();
   expect(page.url() + (await page.content())).not.toContain('secret');
@@ -180,6 +221,25 @@ test("shows the next user nothing of the previous one's work", needsChromium, as
   await dashboard.visit('Watch');
   await press(page, 'Watch');
   await page.getByText('The watch stopped: your roles do not allow reading all keys with this prefix.').waitFor();
+});
+
+test("does not tell the next user the outcome of the previous one's action", needsChromium, async () => {
+  const { url } = await withUsers();
+  const dashboard = await openAs('alice', url, 'keys?prefix=alice/');
+  const { page } = dashboard;
+  const held = new Deferred<Route>();
+  await page.route('**/v3/kv/txn', (route) => held.resolve(route), { times: 1 });
+  await press(page, 'Add key…');
+  await page.getByRole('dialog').getByLabel('Key').fill('alice/layoffs');
+  await press(page, 'Add key');
+  await press(page, 'Close');
+  await press(page, 'Log out');
+  await dashboard.logIn('bob', 'bob');
+  await page.getByText('bob cannot read all of these keys').waitFor();
+  const [response] = await Promise.all([page.waitForResponse('**/v3/kv/txn'), (await held.promise).continue()]);
+  expect([await response.finished(), response.ok()]).toEqual([null, true]);
+  await dashboard.visit('Watch');
+  expect(await page.content()).not.toContain('layoffs');
 });
 
 test('ends the login of a duplicated tab at a logout', needsChromium, async () => {

@@ -19,6 +19,11 @@ export async function openBrowser(flags: readonly string[] = []): Promise<Browse
   });
 }
 
+export interface TabOptions extends BrowserContextOptions {
+  /** Lets the test skip time with `page.clock` and `skipToNextPoll`. The clock runs normally otherwise. */
+  readonly hasClock?: boolean;
+}
+
 /** A browser tab with the dashboard open, which records errors and requests. */
 export class DashboardPage {
   readonly page: Page;
@@ -38,9 +43,10 @@ export class DashboardPage {
     page.on('request', (request) => this.requestedUrls.add(request.url().replace(/[?#].*/, '')));
   }
 
-  static async open(browser: Browser, url: string, options: BrowserContextOptions = {}): Promise<DashboardPage> {
+  static async open(browser: Browser, url: string, { hasClock, ...options }: TabOptions = {}): Promise<DashboardPage> {
     // The browser does not trust the test CA.
     const context = await browser.newContext({ ignoreHTTPSErrors: true, ...options });
+    if (hasClock) await context.clock.install();
     const opened = new DashboardPage(await context.newPage());
     await opened.page.goto(`${url}/dashboard`);
     return opened;
@@ -66,6 +72,11 @@ export class DashboardPage {
   async go(route: string): Promise<void> {
     await this.page.evaluate(`location.hash = ${JSON.stringify(`#/${route}`)}`);
     await this.settled();
+  }
+
+  /** Skips the two seconds that the page waits between polls. Requires `hasClock`. */
+  skipToNextPoll(): Promise<void> {
+    return this.page.clock.fastForward(2_000);
   }
 
   /** Waits until nothing is loading. */

@@ -4,11 +4,11 @@
  */
 import { env } from 'node:process';
 import { needs } from '@quorate/base/testing';
-import type { Browser, BrowserContextOptions } from 'playwright-core';
+import type { Browser } from 'playwright-core';
 import { Client } from 'quorate/client';
 import { afterAll, afterEach } from 'vitest';
 import { KvdCluster } from '../servers/kvd-process.ts';
-import { chromiumProgram, DashboardPage, openBrowser } from './dashboard-browser.ts';
+import { chromiumProgram, DashboardPage, openBrowser, type TabOptions } from './dashboard-browser.ts';
 
 /** The options of every test that uses the fixture. */
 export const needsChromium: ReturnType<typeof needs> & { timeout: number } = {
@@ -68,7 +68,7 @@ export class DashboardFixture {
   }
 
   /** Opens the dashboard at `url` in a new browser profile, and goes to a route such as `keys?prefix=a/`. */
-  async open(url: string, route?: string, options?: BrowserContextOptions): Promise<DashboardPage> {
+  async open(url: string, route?: string, options?: TabOptions): Promise<DashboardPage> {
     const dashboard = await DashboardPage.open(await this.browser(), url, options);
     if (route !== undefined) await dashboard.go(route);
     return dashboard;

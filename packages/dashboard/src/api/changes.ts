@@ -14,6 +14,9 @@ export interface Batch {
   readonly isCompacted: boolean;
 }
 
+/** A member sends nothing while it scans revisions that have no events in the range. */
+const silenceSeconds = 60;
+
 /**
  * Yields the changes after revision `after`, oldest first, up to at least the member's revision at
  * the time of the call. Without `after`, it yields only that revision.
@@ -21,13 +24,13 @@ export interface Batch {
 export async function* changesAfter(
   range: { readonly key: string; readonly range_end?: string },
   after: number | undefined,
-  signal: AbortSignal,
+  signal?: AbortSignal,
 ): AsyncGenerator<Batch> {
   const { token } = session();
   const create = { ...range, start_revision: after === undefined ? 0 : after + 1 };
   const requests = [{ create_request: create }, { progress_request: {} }];
   let target = 0;
-  for await (const response of stream<WatchResponse>('watch', requests, signal)) {
+  for await (const response of stream<WatchResponse>('watch', requests, { signal, silenceSeconds })) {
     const { header, created, canceled, cancel_reason, compact_revision, events = [] } = response;
     if (compact_revision !== undefined) {
       yield { events: [], revision: numberOf(compact_revision) - 1, isCompacted: true };

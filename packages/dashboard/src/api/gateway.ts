@@ -36,6 +36,15 @@ export interface CallOptions {
   readonly isBoundedPage?: boolean;
 }
 
+export interface StreamOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** The request fails if no data arrives for this long. Its total duration has no limit. */
+  readonly silenceSeconds: number;
+}
+
+/** A call waits this much longer than its server-side timeout, so that the member's own error can arrive. */
+const graceSeconds = 10;
+
 const unavailable = 14;
 const permissionDenied = 7;
 const failedPrecondition = 9;
@@ -44,8 +53,12 @@ const unauthenticated = 16;
 /** Calls the unary method at `/v3/<path>`. Rejects with GatewayError. */
 export async function call<Result>(path: string, request: object = {}, options: CallOptions = {}): Promise<Result> {
   const { token } = session();
-  const response = await send(path, JSON.stringify(request), { seconds: 10, ...options });
-  const body: unknown = await response.json().catch(() => undefined);
+  const { seconds = 10 } = options;
+  const limits = { seconds, silenceSeconds: seconds + graceSeconds };
+  const { response, lines } = await send(path, JSON.stringify(request), { ...options, ...limits });
+  const body: unknown = await textOf(lines)
+    .then(JSON.parse)
+    .catch(() => undefined);
   if (response.ok && typeof body === 'object' && body !== null) return body as Result;
   if (isMemberError(body)) throw callError(body.message, body.code, token);
   throw invalidResponse(response);
@@ -56,16 +69,16 @@ export function rangeReader(signal?: AbortSignal): (request: object) => Promise<
   return (request) => call<RangeResponse>('kv/range', request, { signal });
 }
 
-/** Sends `requests` to a streaming method and yields its responses until `signal` is aborted. */
+/** Sends `requests` to a streaming method and yields its responses. */
 export async function* stream<Result>(
   path: string,
   requests: readonly object[],
-  signal: AbortSignal,
+  options: StreamOptions,
 ): AsyncGenerator<Result> {
   const { token } = session();
-  const response = await send(path, requests.map((request) => JSON.stringify(request)).join('\n'), { signal });
+  const { response, lines } = await send(path, requests.map((request) => JSON.stringify(request)).join('\n'), options);
   try {
-    for await (const line of linesOf(response)) {
+    for await (const line of lines) {
       const body = JSON.parse(line) as { result?: Result; error?: { message: string; code: number } };
       const error = isMemberError(body) ? body : body.error;
       if (error !== undefined) throw callError(error.message, error.code, token);
@@ -88,20 +101,41 @@ export function isDenied(error: unknown): boolean {
   return error instanceof GatewayError && error.code === permissionDenied;
 }
 
-async function send(path: string, body: string, { signal, seconds, isBoundedPage }: CallOptions): Promise<Response> {
+async function send(
+  path: string,
+  body: string,
+  { signal, seconds, silenceSeconds, isBoundedPage }: CallOptions & StreamOptions,
+): Promise<{ readonly response: Response; readonly lines: AsyncGenerator<string> }> {
   const { token } = session();
   const headers: Record<string, string> = { 'Content-Type': 'application/json' };
   if (token !== undefined) headers['Authorization'] = token;
   if (seconds !== undefined) headers['Grpc-Timeout'] = `${seconds}S`;
   if (isBoundedPage) headers['Grpc-Metadata-Quorate-Bounded-Page'] = 'true';
-  const request = { method: 'POST', headers, body, ...(signal && { signal }) };
-  const response = await fetch(`v3/${path}`, request).catch((error: unknown) => {
-    throw (error as Error).name === 'AbortError'
-      ? error
-      : new GatewayError('this member is not responding', unavailable);
+  const timeout = new SilenceTimeout(silenceSeconds);
+  const request = { method: 'POST', headers, body, signal: AbortSignal.any([timeout.signal, signal ?? []].flat()) };
+  const response = await timeout.limit(fetch(`v3/${path}`, request)).catch((error: unknown) => {
+    throw signal?.aborted ? error : new GatewayError('this member is not responding', unavailable);
   });
-  if (isAccessRejection(response)) throw new PageRejectedError((await response.text()).trim());
-  return response;
+  const lines = linesOf(response, timeout);
+  if (isAccessRejection(response)) throw new PageRejectedError((await textOf(lines)).trim());
+  return { response, lines };
+}
+
+/** Aborts a request whose connection has died silently, for which a browser would wait indefinitely. */
+class SilenceTimeout {
+  readonly #controller = new AbortController();
+  readonly signal: AbortSignal = this.#controller.signal;
+  readonly #seconds: number;
+
+  constructor(seconds: number) {
+    this.#seconds = seconds;
+  }
+
+  /** Awaits the next part of the response, and aborts `signal` if that takes too long. */
+  limit<T>(part: Promise<T>): Promise<T> {
+    const timer = setTimeout(() => this.#controller.abort(), 1_000 * this.#seconds);
+    return part.finally(() => clearTimeout(timer));
+  }
 }
 
 /** The member's rules for origins and hosts respond in plain text, unlike its gateway. */
@@ -127,13 +161,19 @@ function callError(message: string, code: number, token: string | undefined): Ga
   return new GatewayError(reason, code);
 }
 
-async function* linesOf(response: Response): AsyncGenerator<string> {
+async function textOf(lines: AsyncIterable<string>): Promise<string> {
+  let text = '';
+  for await (const line of lines) text += `${line}\n`;
+  return text;
+}
+
+async function* linesOf(response: Response, timeout: SilenceTimeout): AsyncGenerator<string> {
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
   // A long line arrives in many chunks, which are joined only once it is complete.
   let pieces: string[] = [];
   try {
     for (;;) {
-      const { done, value } = await reader.read();
+      const { done, value } = await timeout.limit(reader.read());
       if (done) break;
       const lines = value.split('\n');
       if (lines.length > 1) {

@@ -9,6 +9,7 @@ const userName = 'quorate-user';
 const markerName = 'quorate-logout';
 const listeners = new Set<() => void>();
 const leaveListeners = new Set<() => void>();
+let presence = new AbortController();
 let isLoginRequired = false;
 let failure: string | undefined;
 
@@ -75,6 +76,11 @@ export function onUserLeft(forget: () => void): void {
   leaveListeners.add(forget);
 }
 
+/** Returns a signal that is aborted when the current user leaves. Work that outlasts its view must follow it. */
+export function untilUserLeaves(): AbortSignal {
+  return presence.signal;
+}
+
 function checkLogout(): void {
   if (session().user === undefined || (sessionStorage.getItem(markerName) ?? '') === logoutMarker()) return;
   leave();
@@ -89,6 +95,8 @@ function logoutMarker(): string {
 function leave(): void {
   for (const name of [tokenName, userName, markerName]) sessionStorage.removeItem(name);
   failure = undefined;
+  presence.abort();
+  presence = new AbortController();
   for (const forget of leaveListeners) forget();
 }
 

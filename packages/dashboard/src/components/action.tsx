@@ -7,10 +7,9 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { refresh } from '../live/poll.ts';
 import { marked } from '../text/visible.ts';
-import { FailureAlert, useFailure } from './failure.tsx';
+import { FailureAlert, useAttempts } from './failure.tsx';
 import { useSession } from './hooks.ts';
 import { Kept, useKept } from './kept.ts';
-import { announce } from './notices.tsx';
 import { Code } from './text.tsx';
 
 export interface Field {
@@ -58,10 +57,7 @@ interface OpenDialog {
   readonly values: Values;
 }
 
-const openDialog = new Kept<OpenDialog | undefined>(
-  undefined,
-  (open) => open?.action.fields?.some((field) => open.values[field.name] !== startOf(field)) === true,
-);
+const openDialog = new Kept<OpenDialog | undefined>(undefined, hasInput);
 let lastId = 0;
 
 export function ActionButton({ action, onDone, label, isSmall = false }: ButtonProps): VNode {
@@ -85,7 +81,7 @@ export function Dialogs(): VNode | null {
 function ActionDialog({ id, action, onDone, values }: OpenDialog): VNode | null {
   const { title, verb, dismissal = 'Cancel', effect, fields = [], command, isDestructive = false, run } = action;
   const [progress, setProgress] = useState<string>();
-  const [failure, reportError] = useFailure(title, 'Failed');
+  const { failure, attempt } = useAttempts(title, 'Failed');
   const { isLoginRequired } = useSession();
   const dialog = useRef<HTMLDialogElement>(null);
   // A modal dialog traps the focus and restores it when it closes.
@@ -94,18 +90,24 @@ function ActionDialog({ id, action, onDone, values }: OpenDialog): VNode | null 
     dialog.current?.close();
     if (openDialog.value?.id === id) openDialog.set(undefined);
   };
+  // A browser does not always let the page cancel Escape, so the dialog reopens instead.
+  const onClosed = (): void => {
+    const open = openDialog.value;
+    if (open?.id === id && hasInput(open) && !confirm('Discard your input?')) dialog.current?.showModal();
+    else close();
+  };
   const setValue = (name: string, value: string): void =>
     openDialog.set({ id, action, onDone, values: { ...openDialog.value?.values, [name]: value } });
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
     setProgress('Working…');
-    try {
-      announce(marked(await run(values, setProgress)));
-      close();
-      onDone?.();
-    } catch (reason) {
-      reportError(reason);
-    }
+    await attempt(
+      () => run(values, setProgress),
+      () => {
+        close();
+        onDone?.();
+      },
+    );
     setProgress(undefined);
     void refresh();
   };
@@ -113,7 +115,7 @@ function ActionDialog({ id, action, onDone, values }: OpenDialog): VNode | null 
   // It would block the login form.
   if (isLoginRequired) return null;
   return (
-    <dialog ref={dialog} onClose={close} aria-labelledby="dialog-title">
+    <dialog ref={dialog} onClose={onClosed} aria-labelledby="dialog-title">
       <form onSubmit={(event) => void submit(event)}>
         <h2 id="dialog-title">{marked(title)}</h2>
         {fields.map((field) => (
@@ -147,6 +149,10 @@ function Command({ text }: { readonly text: string }): VNode {
       <span class="muted">Equivalent command:</span> <Code text={text} />
     </p>
   );
+}
+
+function hasInput(open: OpenDialog | undefined): boolean {
+  return open?.action.fields?.some((field) => open.values[field.name] !== startOf(field)) === true;
 }
 
 function startOf({ value, choices }: Field): string {

@@ -1,19 +1,24 @@
-/** Keeps and shows the failure of a form that changes something. */
+/** Runs the change that a form submits, and reports its outcome. */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { type Failure, failureOf } from '../api/outcome.ts';
-import { failedWithoutLogin, session } from '../api/session.ts';
+import { failedWithoutLogin, session, untilUserLeaves } from '../api/session.ts';
 import { marked } from '../text/visible.ts';
 import { announce } from './notices.tsx';
 
+export interface Attempts {
+  /** The failure of the latest attempt. */
+  readonly failure: Failure | undefined;
+  readonly clearFailure: () => void;
+  /** Runs `change`, which resolves with a success message, and then calls `onSuccess`. Never rejects. */
+  readonly attempt: (change: () => Promise<string>, onSuccess: () => void) => Promise<void>;
+}
+
 /**
- * Returns the latest failure, and functions that report an error and clear it. If the form has closed,
- * a reported failure appears as a notice that starts with `title`.
+ * Reports each outcome only to the user who made the attempt. If the form has closed, a failure
+ * appears as a notice that starts with `title`.
  */
-export function useFailure(
-  title: string,
-  label: string,
-): readonly [Failure | undefined, (error: unknown) => void, () => void] {
+export function useAttempts(title: string, label: string): Attempts {
   const [failure, setFailure] = useState<Failure>();
   const isOpen = useRef(true);
   useLayoutEffect(
@@ -29,7 +34,18 @@ export function useFailure(
     if (isOpen.current) setFailure(next);
     else announce(text);
   };
-  return [failure, report, () => setFailure(undefined)];
+  const attempt: Attempts['attempt'] = async (change, onSuccess) => {
+    const userLeft = untilUserLeaves();
+    try {
+      const message = await change();
+      if (userLeft.aborted) return;
+      announce(marked(message));
+      onSuccess();
+    } catch (error) {
+      if (!userLeft.aborted) report(error);
+    }
+  };
+  return { failure, clearFailure: () => setFailure(undefined), attempt };
 }
 
 export function FailureAlert({ failure }: { readonly failure: Failure | undefined }): VNode {

@@ -26,29 +26,57 @@ export interface History {
 
 const changesMax = 500;
 
-export async function historyOf(key: ByteString, compacted: number, signal: AbortSignal): Promise<History> {
-  const now = await readKey(key, 0, signal);
+/** Reads the latest changes up to revision `upTo`, by default the current one. */
+export async function historyOf(
+  key: ByteString,
+  compacted: number,
+  signal: AbortSignal,
+  upTo?: number,
+): Promise<History> {
+  const last = await readKey(key, upTo, signal);
   // For a frequently written key, read only the most recent versions.
-  const isTruncated = now !== undefined && now.number > changesMax;
-  const from = isTruncated ? await revisionOf(now, now.number - changesMax, compacted, signal) : compacted + 1;
+  const isLong = last !== undefined && last.number > changesMax;
+  const from = isLong ? await revisionOf(last, last.number - changesMax, compacted, signal) : compacted + 1;
+  const isTruncated = from > compacted + 1;
   const first =
     compacted > 0 && !isTruncated ? await readKey(key, compacted, signal).catch(() => undefined) : undefined;
   const changes: Change[] = first === undefined ? [] : [{ revision: first.revision, version: first }];
-  return extendHistory(key, { changes, compacted, revision: from - 1, isTruncated }, signal);
+  return extendHistory(key, { changes, compacted, revision: from - 1, isTruncated }, signal, upTo);
 }
 
-/** Adds the changes since `history` was read. */
-export async function extendHistory(key: ByteString, history: History, signal: AbortSignal): Promise<History> {
+/**
+ * Adds the changes since `history` was read. It starts over if the member contradicts that history,
+ * as it does after the cluster was wiped or restored from an older backup.
+ */
+export async function followHistory(
+  key: ByteString,
+  history: History,
+  compacted: number,
+  signal: AbortSignal,
+): Promise<History> {
+  const extended = await extendHistory(key, history, signal);
+  const expected = extended.changes[0]?.version;
+  const stored = await readKey(key, extended.revision, signal);
+  const isRewound = extended.revision < Math.max(history.revision, history.compacted);
+  const isConsistent = !isRewound && stored?.revision === expected?.revision && stored?.value === expected?.value;
+  return isConsistent ? extended : historyOf(key, compacted, signal);
+}
+
+async function extendHistory(key: ByteString, history: History, signal: AbortSignal, upTo?: number): Promise<History> {
+  const end = upTo ?? Number.POSITIVE_INFINITY;
   let { changes, revision, isTruncated } = history;
   for await (const batch of changesAfter({ key: toBase64(key) }, revision, signal)) {
-    if (batch.isCompacted) return historyOf(key, batch.revision + 1, signal);
-    const added = batch.events.map(({ type, kv }) => ({
-      revision: numberOf(kv.mod_revision),
-      version: type === 'DELETE' ? undefined : versionOf(kv),
-    }));
+    if (batch.isCompacted) return historyOf(key, batch.revision + 1, signal, upTo);
+    const added = batch.events
+      .map(({ type, kv }) => ({
+        revision: numberOf(kv.mod_revision),
+        version: type === 'DELETE' ? undefined : versionOf(kv),
+      }))
+      .filter((change) => change.revision <= end);
     isTruncated ||= changes.length + added.length > changesMax;
     changes = [...added.reverse(), ...changes].slice(0, changesMax);
-    revision = Math.max(revision, batch.revision);
+    revision = Math.min(batch.revision, end);
+    if (revision === end) break;
   }
   return { ...history, changes, revision, isTruncated };
 }

@@ -118,7 +118,7 @@ async function readStamps(): Promise<readonly RevisionStamp[]> {
   return stamps;
 }
 
-async function readMetrics(query = ''): Promise<Metrics> {
+export async function readMetrics(query = ''): Promise<Metrics> {
   const fail = (): never => {
     throw new GatewayError('this member is not responding', 14);
   };

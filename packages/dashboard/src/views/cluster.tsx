@@ -231,9 +231,13 @@ function SpaceSection({ snapshot, members }: SpaceProps): VNode {
             : [...alarms].map(([type, names]) => `${type} (cluster-wide), raised by ${listed(names)}`).join('. ')}
         </dd>
       </dl>
-      <LargestKeys snapshot={snapshot} />
+      {!isSpaceInFindings(snapshot) && <LargestKeys snapshot={snapshot} />}
     </Section>
   );
+}
+
+function isSpaceInFindings(snapshot: Snapshot): boolean {
+  return findingsOf(snapshot).some(({ steps }) => steps.some(({ isSpaceShown }) => isSpaceShown));
 }
 
 interface LeadersProps extends SpaceProps {

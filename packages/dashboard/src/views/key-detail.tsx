@@ -14,7 +14,7 @@ import { urlOf } from '../route.ts';
 import type { ByteString } from '../text/bytes.ts';
 import { count, size, span } from '../text/format.ts';
 import { commandLine } from '../text/shell.ts';
-import { KeyHistory } from './key-history.tsx';
+import { KeyHistory, RestoreButton } from './key-history.tsx';
 import { revisionOf, stateText } from './key-url.ts';
 import { Value } from './value.tsx';
 import { drafts, ValueEditor } from './value-editor.tsx';
@@ -47,7 +47,7 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
         <Key bytes={name} max={2_000} />
       </h2>
       <Loaded of={now}>
-        {({ found, isLater }) => (
+        {({ found, latest }) => (
           <>
             <div class="tabs">
               {(['value', 'history'] as const).map((one) => (
@@ -61,29 +61,35 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
                 </button>
               )}
               {isNow && found !== undefined && <ActionButton action={deletion(found)} onDone={() => show('history')} />}
+              {!isNow && found !== undefined && <RestoreButton version={found} current={latest} />}
             </div>
             {part === 'history' && <KeyHistory name={name} />}
-            {part === 'edit' && <ValueEditor name={name} stored={found} onDone={endEdit} />}
             {part === 'value' && !isNow && <p class="past">As of {stateText(at)}:</p>}
             {part === 'value' &&
-              (found === undefined ? <Missing isNow={isNow} isLater={isLater} /> : <Present version={found} />)}
+              (found === undefined ? (
+                <Missing isNow={isNow} isLater={latest !== undefined} />
+              ) : (
+                <Present version={found} />
+              ))}
           </>
         )}
       </Loaded>
+      {part === 'edit' && (
+        <ValueEditor name={name} stored={now.value?.found} isLoaded={now.value !== undefined} onDone={endEdit} />
+      )}
     </section>
   );
 }
 
 interface State {
   readonly found: Version | undefined;
-  /** True if the key did not exist at that revision but exists now. */
-  readonly isLater: boolean;
+  /** The key's current version, which differs from `found` only in a past state. */
+  readonly latest: Version | undefined;
 }
 
 async function readState(name: ByteString, revision: number, signal: AbortSignal): Promise<State> {
   const found = await readKey(name, revision, signal);
-  const isGone = found === undefined && revision > 0;
-  return { found, isLater: isGone && (await readKey(name, 0, signal)) !== undefined };
+  return { found, latest: revision === 0 ? found : await readKey(name, 0, signal) };
 }
 
 function Missing({ isNow, isLater }: { readonly isNow: boolean; readonly isLater: boolean }): VNode {

@@ -2,11 +2,11 @@
 import type { VNode } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { type Action, ActionButton } from '../components/action.tsx';
-import { useLive, useLiveRequest } from '../components/hooks.ts';
+import { useLive, useLiveRequest, useRequest } from '../components/hooks.ts';
 import { Loaded } from '../components/layout.tsx';
 import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
 import { Key } from '../components/text.tsx';
-import { type Change, extendHistory, type History, historyOf } from '../keys/history.ts';
+import { type Change, followHistory, type History, historyOf } from '../keys/history.ts';
 import { type Version, writeKey } from '../keys/version.ts';
 import type { ByteString } from '../text/bytes.ts';
 import { count, counted, size } from '../text/format.ts';
@@ -20,15 +20,58 @@ export function KeyHistory({ name }: { readonly name: ByteString }): VNode {
   const history = useLiveRequest(async (signal) => {
     known.current = await (known.current === undefined
       ? historyOf(name, compacted, signal)
-      : extendHistory(name, known.current, signal));
+      : followHistory(name, known.current, compacted, signal));
     return known.current;
   }, []);
-  return <Loaded of={history}>{(found) => <Changes history={found} />}</Loaded>;
+  // A long history is read in pages. Each older page ends at the revision `upTo`.
+  const [upTo, setUpTo] = useState<number>();
+  const older = useRequest(
+    async (signal) => (upTo === undefined ? undefined : historyOf(name, compacted, signal, upTo)),
+    [upTo],
+  );
+  return (
+    <Loaded of={history}>
+      {(newest) => {
+        const common = { current: newest.changes[0]?.version, onOlder: setUpTo };
+        if (upTo === undefined) return <Changes history={newest} {...common} />;
+        return (
+          <>
+            <p class="pages">
+              <span class="past">Versions up to revision {count(upTo)}:</span>
+              <button type="button" onClick={() => setUpTo(undefined)}>
+                Latest versions
+              </button>
+            </p>
+            <Loaded of={older}>{(page) => page && <Changes history={page} {...common} />}</Loaded>
+          </>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+interface RestoreProps {
+  readonly version: Version;
+  /** The key's latest version; undefined if it is deleted. */
+  readonly current: Version | undefined;
+  readonly isSmall?: boolean;
+}
+
+/** Offers to restore a version, unless the key already has its value. */
+export function RestoreButton({ version, current, isSmall = false }: RestoreProps): VNode | null {
+  return version.value === current?.value ? null : (
+    <ActionButton action={restoration(version, current)} isSmall={isSmall} />
+  );
 }
 
 const shownFirst = 20;
 
-function Changes({ history }: { readonly history: History }): VNode {
+interface ChangesProps extends Pick<RestoreProps, 'current'> {
+  readonly history: History;
+  readonly onOlder: (upTo: number) => void;
+}
+
+function Changes({ history, current, onOlder }: ChangesProps): VNode {
   const { changes, compacted, isTruncated } = history;
   const [shown, setShown] = useState(shownFirst);
   return (
@@ -36,28 +79,30 @@ function Changes({ history }: { readonly history: History }): VNode {
       {changes.length === 0 && <p class="empty">This key has no history.</p>}
       <ol class="history">
         {changes.slice(0, shown).map((change, i) => (
-          <Entry key={change.revision} change={change} before={changes[i + 1]} current={changes[0]!.version} />
+          <Entry key={change.revision} change={change} before={changes[i + 1]} current={current} />
         ))}
       </ol>
-      {shown < changes.length && (
-        <button type="button" onClick={() => setShown(shown + shownFirst)}>
-          Show more ({counted(changes.length, 'version')} in total)
-        </button>
-      )}
-      <p class="muted">
-        {isTruncated && `Showing only the last ${counted(changes.length, 'version')}. `}
-        {compacted > 0 && `History before revision ${count(compacted)} has been compacted.`}
-      </p>
+      <div class="actions">
+        {shown < changes.length && (
+          <button type="button" onClick={() => setShown(shown + shownFirst)}>
+            Show more ({counted(changes.length, 'version')} {isTruncated ? 'on this page' : 'in total'})
+          </button>
+        )}
+        {isTruncated && changes.length > 0 && (
+          <button type="button" onClick={() => onOlder(changes.at(-1)!.revision - 1)}>
+            Versions before revision {count(changes.at(-1)!.revision)}
+          </button>
+        )}
+      </div>
+      {compacted > 0 && <p class="muted">History before revision {count(compacted)} has been compacted.</p>}
       {changes.length > 0 && <TimeZone />}
     </>
   );
 }
 
-interface EntryProps {
+interface EntryProps extends Pick<RestoreProps, 'current'> {
   readonly change: Change;
   readonly before: Change | undefined;
-  /** The key's latest version; undefined if it is deleted. */
-  readonly current: Version | undefined;
 }
 
 function Entry({ change: { revision, version }, before, current }: EntryProps): VNode {
@@ -84,7 +129,7 @@ function Entry({ change: { revision, version }, before, current }: EntryProps): 
                 Full value ({size(version.value.length)})
               </button>
             )}
-            {version.value !== current?.value && <ActionButton action={restoration(version, current)} isSmall />}
+            <RestoreButton version={version} current={current} isSmall />
           </div>
         </>
       )}

@@ -3,13 +3,15 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call } from '../api/gateway.ts';
 import { loggedIn } from '../api/session.ts';
-import { useSession } from '../components/hooks.ts';
+import { useRequest, useSession } from '../components/hooks.ts';
 import { Text } from '../components/text.tsx';
+import { readMetrics } from '../live/poll.ts';
 
 export function LoginView(): VNode {
   const { user, failure } = useSession();
   const [error, setError] = useState<string>();
   const [isBusy, setBusy] = useState(false);
+  const isLearner = useRequest(() => readMetrics(), []).value?.value('etcd_server_is_learner') === 1;
   const submit = async (event: SubmitEvent): Promise<void> => {
     event.preventDefault();
     const fields = new FormData(event.currentTarget as HTMLFormElement);
@@ -37,6 +39,11 @@ export function LoginView(): VNode {
             <Text text={user} />
           </b>{' '}
           to continue with what you had open. Logging in as another user discards it.
+        </p>
+      )}
+      {isLearner && (
+        <p class="finding warning">
+          This member is a learner, which accepts no login. Use the dashboard of a voting member.
         </p>
       )}
       {failure !== undefined && (

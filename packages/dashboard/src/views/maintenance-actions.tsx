@@ -1,7 +1,8 @@
 /** Cluster maintenance actions: compaction, alarms, defragmentation, snapshots and membership. */
 
 import { call, stream } from '../api/gateway.ts';
-import { beforeAnyChange, errorOfSteps, RejectedError } from '../api/outcome.ts';
+import { AlreadyDoneError, beforeAnyChange, errorOfSteps, RejectedError } from '../api/outcome.ts';
+import { untilUserLeaves } from '../api/session.ts';
 import type { Action } from '../components/action.tsx';
 import { Code } from '../components/text.tsx';
 import type { MemberStatus } from '../live/members.ts';
@@ -51,6 +52,7 @@ export const disarm: Action = {
     const { alarms = [] } = await beforeAnyChange(
       call<{ alarms?: readonly { memberID: string; alarm: string }[] }>('maintenance/alarm'),
     );
+    if (alarms.length === 0) throw new AlreadyDoneError('no alarm is active');
     for (const [done, alarm] of alarms.entries()) {
       await call('maintenance/alarm', { action: 'DEACTIVATE', ...alarm }).catch((error: unknown) => {
         throw errorOfSteps([error], done === 0 ? undefined : `disarmed ${counted(done, 'alarm')}`);
@@ -100,16 +102,14 @@ export const backup: Action = {
 };
 
 async function downloadSnapshot(progress: (text: string) => void): Promise<string> {
+  // The member may have to copy a large database before it sends anything.
+  const options = { signal: untilUserLeaves(), silenceSeconds: 3_600 };
   // A member without a quorum would send a stale snapshot, but serves no linearizable read.
   await call('kv/range', { key: 'AA==', count_only: true });
   const pieces: Uint8Array<ArrayBuffer>[] = [];
   let bytes = 0;
   let left: string | undefined;
-  for await (const { blob, remaining_bytes } of stream<Snapshot>(
-    'maintenance/snapshot',
-    [{}],
-    new AbortController().signal,
-  )) {
+  for await (const { blob, remaining_bytes } of stream<Snapshot>('maintenance/snapshot', [{}], options)) {
     const piece = toArray(fromBase64(blob));
     pieces.push(piece);
     bytes += piece.length;

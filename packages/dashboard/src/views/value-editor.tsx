@@ -5,9 +5,8 @@
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { RejectedError } from '../api/outcome.ts';
-import { FailureAlert, useFailure } from '../components/failure.tsx';
+import { FailureAlert, useAttempts } from '../components/failure.tsx';
 import { Kept } from '../components/kept.ts';
-import { announce } from '../components/notices.tsx';
 import { type Version, writeKey } from '../keys/version.ts';
 import { refresh } from '../live/poll.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
@@ -33,13 +32,15 @@ interface EditorProps {
   readonly name: ByteString;
   /** The key's latest version; undefined if it does not exist. */
   readonly stored: Version | undefined;
+  /** False while `stored` is unknown. A draft does not depend on it. */
+  readonly isLoaded: boolean;
   readonly onDone: () => void;
 }
 
-export function ValueEditor({ name, stored, onDone }: EditorProps): VNode {
+export function ValueEditor({ name, stored, isLoaded, onDone }: EditorProps): VNode {
   const [draft, setDraft] = useState(() => drafts.value.get(name) ?? draftOf(stored));
   const { base, isText, text } = draft;
-  const [failure, reportError, clearFailure] = useFailure('Edit value', 'Not saved');
+  const { failure, clearFailure, attempt } = useAttempts('Edit value', 'Not saved');
   const [isBusy, setBusy] = useState(false);
   const wasJson = useMemo(() => isText && jsonErrorOf(toText(base?.value ?? '') ?? '') === undefined, [isText, base]);
   const jsonError = wasJson ? jsonErrorOf(text) : undefined;
@@ -55,18 +56,18 @@ export function ValueEditor({ name, stored, onDone }: EditorProps): VNode {
     keep(name, undefined);
     onDone();
   };
+  const write = async (): Promise<string> => {
+    const bytes = bytesOf(draft);
+    if (bytes === undefined) throw new RejectedError('the value must consist of pairs of hex digits');
+    return `Saved at revision ${count(await writeKey(name, bytes, base?.revision ?? 0))}.`;
+  };
   const save = async (event: Event): Promise<void> => {
     event.preventDefault();
     setBusy(true);
-    try {
-      const bytes = bytesOf(draft);
-      if (bytes === undefined) throw new RejectedError('the value must consist of pairs of hex digits');
-      announce(`Saved at revision ${count(await writeKey(name, bytes, base?.revision ?? 0))}.`);
+    await attempt(write, () => {
       // The user may have left and continued the edit in a new editor.
       if ((drafts.value.get(name) ?? draft) === draft) close();
-    } catch (reason) {
-      reportError(reason);
-    }
+    });
     setBusy(false);
     void refresh();
   };
@@ -96,7 +97,9 @@ export function ValueEditor({ name, stored, onDone }: EditorProps): VNode {
         )}
       </div>
       <FailureAlert failure={isBusy ? undefined : failure} />
-      {!isBusy && stored?.revision !== base?.revision && <Conflict {...{ base, stored }} onAccept={accept} />}
+      {isLoaded && !isBusy && stored?.revision !== base?.revision && (
+        <Conflict {...{ base, stored }} onAccept={accept} />
+      )}
       <div class="buttons">
         <button type="button" onClick={close}>
           Cancel

@@ -3,7 +3,8 @@
  * after the record's revision, so resuming after an outage is no different from any other round.
  */
 import { changesAfter } from '../api/changes.ts';
-import { isDenied } from '../api/gateway.ts';
+import { isDenied, rangeReader } from '../api/gateway.ts';
+import { numberOf } from '../api/messages.ts';
 import { session } from '../api/session.ts';
 import { Kept } from '../components/kept.ts';
 import { emptyRecord, type WatchRecord, withBatch } from '../keys/watch-record.ts';
@@ -32,8 +33,6 @@ const idle: WatchState = {
   pausedAt: undefined,
 };
 const roundEveryMs = 500;
-/** Ends a round on a connection that has died silently. */
-const roundTimeoutMs = 30_000;
 
 export const watchState: Kept<WatchState> = new Kept(idle);
 
@@ -45,7 +44,7 @@ export function stopWatch(problem?: string): void {
   changeWatch({ run: undefined, rate: 0, problem });
 }
 
-/** Starts a new record, and extends it until the watch is stopped or denied. */
+/** Starts a new record, and extends it until the watch is stopped or denied, or the store is replaced. */
 export async function runWatch(): Promise<void> {
   const run = Symbol();
   const { prefix } = watchState.value;
@@ -63,18 +62,25 @@ export async function runWatch(): Promise<void> {
 async function readRound(isRunning: () => boolean): Promise<void> {
   const { prefix, record } = watchState.value;
   const after = record.revision;
+  const range = prefixRange(fromText(prefix));
   try {
-    for await (const batch of changesAfter(prefixRange(fromText(prefix)), after, AbortSignal.timeout(roundTimeoutMs))) {
+    for await (const batch of changesAfter(range, after)) {
+      const isReplaced = after !== undefined && batch.revision < after && (await clusterRevision(range.key)) < after;
       if (!isRunning()) return;
-      const problem =
-        batch.revision < (after ?? 0)
-          ? `this member is back at revision ${count(batch.revision)}; if the cluster was restored, start a new watch`
-          : undefined;
-      changeWatch({ record: withBatch(watchState.value.record, batch), problem });
+      if (isReplaced) {
+        const cause = 'so it was wiped or restored from an older backup. The events below are from before that';
+        return stopWatch(`the cluster is back at revision ${count(batch.revision)}, ${cause}`);
+      }
+      changeWatch({ record: withBatch(watchState.value.record, batch), problem: undefined });
     }
   } catch (error) {
     if (!isRunning()) return;
     if (isDenied(error)) stopWatch('your roles do not allow reading all keys with this prefix');
     else changeWatch({ problem: (error as Error).message });
   }
+}
+
+/** Reads linearizably, which tells a member that lags from a cluster that has lost revisions. */
+async function clusterRevision(key: string): Promise<number> {
+  return numberOf((await rangeReader()({ key, count_only: true })).header.revision);
 }
