@@ -11,7 +11,6 @@ interface Benchmark {
 const benchmarks = new Map<string, Benchmark>([
   ['load', { summary: 'throughput and latency of puts, reads and transactions (default)' }],
   ['callers', { summary: 'puts, gets, locks and jobs from Node.js, compared with etcd and Redis' }],
-  ['one-member', { summary: 'gets, puts and lists of one embedded member, compared with node:sqlite and lmdb' }],
   ['sweep', { summary: 'embedded calls, recipes, kvctl and the gateway, compared with SQLite, Redis and etcd' }],
   ['go-client', { summary: "puts, gets, transactions and watches from etcd's Go client, compared with etcd" }],
   ['reads', { summary: 'reads of three embedded replicas, compared with Redis, and the cost of local reads' }],

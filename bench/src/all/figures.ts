@@ -4,19 +4,19 @@ import type { CallersRow } from '../callers/report.ts';
 import type { GoClientRow } from '../go-client/report.ts';
 import type { Row } from '../load/report.ts';
 import type { MemoryRow } from '../memory/report.ts';
-import type { OneMemberRow } from '../one-member/report.ts';
 import type { OperationGrowthRow } from '../operation-growth/report.ts';
 import type { PauseRow } from '../pauses/report.ts';
 import type { QueueWorkersRow } from '../queue-workers/report.ts';
 import type { ReadsRow } from '../reads/report.ts';
 import type { Restart } from '../restarts/report.ts';
 import type { SteadyMemoryRow } from '../steady-memory/report.ts';
+import type { SweepRow } from '../sweep/report.ts';
 import { othersShareMax } from './host-load.ts';
 import type { Probe } from './probe.ts';
 
 /** The row type of each step of `npm run bench -- all`. */
 export interface StepRows {
-  readonly 'one-member': OneMemberRow;
+  readonly sweep: SweepRow;
   readonly callers: CallersRow;
   readonly 'queue-workers': QueueWorkersRow;
   readonly busy: BusyRow;
@@ -29,7 +29,6 @@ export interface StepRows {
   readonly load: Row;
   readonly pauses: PauseRow;
   readonly 'catch-up': PauseRow;
-  readonly 'typed-calls': OneMemberRow;
   readonly 'page-growth': OperationGrowthRow;
   readonly mtls: GoClientRow;
 }
@@ -38,7 +37,7 @@ export type StepName = keyof StepRows;
 export type Figures = { readonly [Name in StepName]?: Measurement<StepRows[Name]> };
 
 /** These steps can be published without a full run. Their tables then name their own origin. */
-export const standaloneSteps: readonly StepName[] = ['one-member', 'catch-up', 'typed-calls', 'page-growth', 'mtls'];
+export const standaloneSteps: readonly StepName[] = ['sweep', 'catch-up', 'page-growth', 'mtls'];
 
 /** What was measured, and where. */
 export interface Origin {

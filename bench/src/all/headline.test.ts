@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { OneMemberRow } from '../one-member/report.ts';
 import type { Load, QueueWorkersRow } from '../queue-workers/report.ts';
+import { sweepRow } from '../sweep/testing.ts';
 import { formatHeadline } from './headline.ts';
 import { measurement as step } from './testing.ts';
 
@@ -8,15 +8,6 @@ function queueRow(members: number, load: Load, rateRatio: number): QueueWorkersR
   const BullMQ = { perSecond: 1_000, cpuMs: 1, waitMs: 1, watchResponses: 0, rateRatio: 1, cpuRatio: 1 };
   const quorate = { ...BullMQ, perSecond: 1_000 * rateRatio, rateRatio };
   return { members, roundTripMs: 1, load, results: { quorate, BullMQ } };
-}
-
-function oneMemberRow(
-  operation: OneMemberRow['operation'],
-  keyCount: number,
-  callers: number,
-  perSecond: number,
-): OneMemberRow {
-  return { operation, keyCount, callers, rates: { quorate: [perSecond], sqlite: [100] } };
 }
 
 test("shows the range of the queue's backlogs for each number of members", () => {
@@ -36,27 +27,30 @@ test("shows the range of the queue's backlogs for each number of members", () =>
   );
 });
 
-test('starts with the embedded reads and writes, and marks a load without results', () => {
+test('starts with the reads and writes of the owner and of a second process, and marks a load without results', () => {
   const rows = [
-    oneMemberRow('put', 10_000, 100, 700),
-    oneMemberRow('get', 10_000, 100, 600),
-    oneMemberRow('get', 10_000, 1, 500),
-    oneMemberRow('get', 1_000_000, 1, 80),
-    oneMemberRow('put', 10_000, 1, 50),
+    sweepRow('text.put, 100 callers', 100_000, { owner: 700, second: 400 }),
+    sweepRow('text.get, 10,000 hot keys, 100 callers', 100_000, { owner: 600, second: 300 }),
+    sweepRow('text.get, 10,000 hot keys', 100_000, { owner: 500, second: 200 }),
+    sweepRow('text.get, any key', 1_000_000, { owner: 80, second: 7 }),
+    sweepRow('text.put', 100_000, { owner: 50, second: 30 }),
   ];
-  const [, , embedded, , , etcd] = formatHeadline({ 'one-member': step({ rows }) }).split('\n');
+  const [, , embedded, , , second, etcd] = formatHeadline({ sweep: step({ rows }) }).split('\n');
   expect(embedded).toBe('| embedded | SQLite | 5.00× cached, 0.80× uncached | 0.50× with one caller, 7.00× with 100 |');
+  expect(second).toBe(
+    '| a second process of a shared directory | SQLite | 2.00× cached, 0.07× uncached | 0.30× with one caller, 4.00× with 100 |',
+  );
   expect(etcd).toContain('| etcd | not measured with 1,000 callers |');
 });
 
 test('shows short and long lists, with and without their rows in the row cache', () => {
   const rows = [
-    oneMemberRow('map-10', 100_000, 1, 90),
-    oneMemberRow('map-10000', 100_000, 1, 80),
-    oneMemberRow('map-10', 550_000, 1, 50),
-    oneMemberRow('map-10000', 550_000, 1, 30),
+    sweepRow('map 10', 100_000, { owner: 90 }),
+    sweepRow('map 10,000', 100_000, { owner: 80 }),
+    sweepRow('map 10', 1_000_000, { owner: 50 }),
+    sweepRow('map 10,000', 1_000_000, { owner: 30 }),
   ];
-  const lines = formatHeadline({ 'typed-calls': step({ rows }) }).split('\n');
+  const lines = formatHeadline({ sweep: step({ rows }) }).split('\n');
   expect(lines.slice(3, 5)).toEqual([
     '| embedded, lists of 10 keys | SQLite | 0.90× cached, 0.50× uncached | – |',
     '| embedded, lists of 10,000 keys | SQLite | 0.80× cached, 0.30× uncached | – |',

@@ -2,34 +2,36 @@
 import type { Workload } from '../callers/report.ts';
 import { times } from '../common/format.ts';
 import { markdownTable } from '../common/report.ts';
-import type { Operation } from '../one-member/operations.ts';
-import {
-  cachedKeyCount,
-  cachedRowCount,
-  ratioToSqlite,
-  uncachedKeyCount,
-  uncachedRowCount,
-} from '../one-member/report.ts';
+import { largeKeyCount, ratioToSqlite, smallKeyCount } from '../sweep/published.ts';
+import type { Setup } from '../sweep/suite.ts';
 import type { Figures } from './figures.ts';
 
 const notMeasured = 'not measured';
 
 export function formatHeadline(figures: Figures): string {
-  const sqlite = (operation: Operation, keyCount: number, callers: number): string =>
-    againstSqlite(figures, operation, keyCount, callers);
-  const lists = (operation: Operation): string =>
-    `${sqlite(operation, cachedRowCount, 1)} cached, ${sqlite(operation, uncachedRowCount, 1)} uncached`;
+  const sqlite = (name: string, keyCount: number, setup: Setup): string => {
+    const ratio = ratioToSqlite(figures.sweep?.rows ?? [], name, keyCount, setup);
+    return ratio === undefined ? notMeasured : times(ratio);
+  };
+  const keys = (title: string, setup: Setup): string[] => [
+    title,
+    'SQLite',
+    `${sqlite('text.get, 10,000 hot keys', smallKeyCount, setup)} cached, ${sqlite('text.get, any key', largeKeyCount, setup)} uncached`,
+    `${sqlite('text.put', smallKeyCount, setup)} with one caller, ${sqlite('text.put, 100 callers', smallKeyCount, setup)} with 100`,
+  ];
+  const lists = (size: string): string[] => [
+    `embedded, lists of ${size} keys`,
+    'SQLite',
+    `${sqlite(`map ${size}`, smallKeyCount, 'owner')} cached, ${sqlite(`map ${size}`, largeKeyCount, 'owner')} uncached`,
+    '–',
+  ];
   const table = markdownTable(
     ['setup', 'compared with', 'reads', 'writes'],
     [
-      [
-        'embedded',
-        'SQLite',
-        `${sqlite('get', cachedKeyCount, 1)} cached, ${sqlite('get', uncachedKeyCount, 1)} uncached`,
-        `${sqlite('put', cachedKeyCount, 1)} with one caller, ${sqlite('put', cachedKeyCount, 100)} with 100`,
-      ],
-      ['embedded, lists of 10 keys', 'SQLite', lists('map-10'), '–'],
-      ['embedded, lists of 10,000 keys', 'SQLite', lists('map-10000'), '–'],
+      keys('embedded', 'owner'),
+      lists('10'),
+      lists('10,000'),
+      keys('a second process of a shared directory', 'second'),
       [
         'three servers',
         'etcd',
@@ -46,14 +48,6 @@ export function formatHeadline(figures: Figures): string {
   );
   const [one, three] = [againstBullMq(figures, 1), againstBullMq(figures, 3)];
   return `${table}\n\nThe job queue runs at ${one} of BullMQ's rate on one member, and at ${three} on three with added network latency.`;
-}
-
-function againstSqlite(figures: Figures, operation: string, keyCount: number, callers: number): string {
-  const rows = [figures['one-member'], figures['typed-calls']].flatMap((step) => step?.rows ?? []);
-  const row = rows.find(
-    (each) => each.operation === operation && each.keyCount === keyCount && each.callers === callers,
-  );
-  return row ? times(ratioToSqlite(row, 'quorate')) : notMeasured;
 }
 
 function againstEtcd(figures: Figures, name: string): string {

@@ -1,5 +1,5 @@
 /**
- * Measures every published figure on one commit, in about 35 minutes, and writes the results to
+ * Measures every published figure on one commit, in about 30 minutes, and writes the results to
  * docs/internals/figures/figures.json and to the tables of the README and the documentation.
  *
  *   npm run bench -- all [--resume] [--steps callers,restarts] [--repeats 2] [--smoke]
@@ -14,7 +14,7 @@
  * the steps work: it runs a small part of each, without repeats by default, accepts any checkout and
  * host, and writes only to bench/results/smoke.
  *
- * The steps one-member, catch-up, typed-calls, page-growth and mtls need no full run. If `--steps` names
+ * The steps sweep, catch-up, page-growth and mtls need no full run. If `--steps` names
  * only these, their results replace the published ones, and all other tables stay as they are.
  */
 import { spawnSync } from 'node:child_process';

@@ -64,9 +64,9 @@ test('names the commit of a standalone step from another run, and judges its dri
 
 test('attributes only the comparison with SQLite to its later run, although it is the first step', () => {
   const later = step({ origin: { ...origin, commit: '5678ef90' } });
-  const figures = { 'one-member': later, load: step(), 'typed-calls': later };
+  const figures = { sweep: later, load: step() };
   const commitsIn = (name: string) => withTables(`<!-- ${name} -->\n<!-- /${name} -->`, figures).match(/commit \w+/g);
-  expect(['conditions', 'load', 'one-member', 'headline'].map(commitsIn)).toEqual([
+  expect(['conditions', 'load', 'text-calls', 'headline'].map(commitsIn)).toEqual([
     ['commit abcd1234'],
     null,
     ['commit 5678ef90'],

@@ -10,13 +10,13 @@ import { root } from '../common/results.ts';
 import { formatGoClient } from '../go-client/report.ts';
 import { formatLoadSummary } from '../load/report.ts';
 import { formatMemory } from '../memory/report.ts';
-import { formatOneMember } from '../one-member/report.ts';
 import { formatOperationGrowth } from '../operation-growth/report.ts';
 import { formatPauseRatios, formatPausesSummary } from '../pauses/report.ts';
 import { formatQueueWorkers } from '../queue-workers/report.ts';
 import { formatReads } from '../reads/report.ts';
 import { formatRestarts } from '../restarts/report.ts';
 import { formatSteadyMemory } from '../steady-memory/report.ts';
+import { formatJsonCalls, formatTextCalls } from '../sweep/published.ts';
 import { baselineOf, hasDrifted } from './drift.ts';
 import {
   checkOneOrigin,
@@ -40,7 +40,8 @@ const driftNote = "The host's speed drifted during this measurement, so do not c
 
 const generators: Readonly<Record<string, Generator>> = {
   headline,
-  'one-member': tableOf('one-member', formatOneMember),
+  'text-calls': tableOf('sweep', formatTextCalls),
+  'json-calls': tableOf('sweep', formatJsonCalls),
   callers: tableOf('callers', formatCallers),
   'queue-workers': tableOf('queue-workers', formatQueueWorkers),
   busy: tableOf('busy', ([row]) => formatBusy(row!)),
@@ -53,7 +54,6 @@ const generators: Readonly<Record<string, Generator>> = {
   load: tableOf('load', formatLoadSummary),
   pauses: tableOf('pauses', formatPausesSummary),
   'catch-up': tableOf('catch-up', formatPauseRatios),
-  'typed-calls': tableOf('typed-calls', formatOneMember),
   'page-growth': tableOf('page-growth', formatOperationGrowth),
   mtls: tableOf('mtls', formatGoClient),
   conditions,
@@ -86,9 +86,9 @@ export function writePages(figures: Figures, directory: string): void {
 }
 
 function headline(figures: Figures): string {
-  const separate = [figures['one-member'], figures['typed-calls']].filter((step) => step && isSeparate(figures, step));
-  const runs = [...new Set(separate.map((step) => describeRun(step!)))];
-  const note = runs.length === 0 ? '' : `\n\nThe ratios to SQLite were measured separately ${runs.join(', and ')}.`;
+  const { sweep } = figures;
+  const isApart = sweep !== undefined && isSeparate(figures, sweep);
+  const note = isApart ? `\n\nThe ratios to SQLite were measured separately ${describeRun(sweep)}.` : '';
   return formatHeadline(figures) + note;
 }
 

@@ -1,5 +1,4 @@
 /** The steps of `npm run bench -- all`. */
-import { cachedRowCount, uncachedRowCount } from '../one-member/report.ts';
 import type { StepName } from './figures.ts';
 
 export interface Step {
@@ -11,9 +10,9 @@ export interface Step {
 
 /** The steps of the README come first, and then those of the user manual. */
 export const steps: Readonly<Record<StepName, Step>> = {
-  'one-member': {
-    commands: ['one-member', 'one-member --operations get --keys 1000000'],
-    smoke: '--keys 10000 --rounds 1 --seconds 0.1 --warm-up 0.1',
+  sweep: {
+    commands: ['sweep --published --rounds 5 --warm-up 1'],
+    smoke: '--keys 10000 --rounds 1 --seconds 0.05 --warm-up 0.05',
   },
   callers: { commands: ['callers --warm-up 1'], smoke: '--workloads put-100,jobs --turns 1 --warm-up 0.1' },
   'go-client': { commands: ['go-client'], smoke: '--loads cold --cold-rounds 1' },
@@ -42,14 +41,6 @@ export const steps: Readonly<Record<StepName, Step>> = {
   },
   pauses: { commands: ['pauses --rounds 1 --members 1'], smoke: '--while none' },
   'catch-up': { commands: ['pauses --members 3 --while catching'], smoke: '--rounds 1 --only kvd' },
-  'typed-calls': {
-    commands: [
-      'one-member --operations json-get,get-many,put-ttl,update,atomically,put-all --callers 1 --keys 200000',
-      `one-member --operations map-10,map-10000 --callers 1 --keys ${cachedRowCount}`,
-      `one-member --operations map-10,map-10000 --callers 1 --keys ${uncachedRowCount}`,
-    ],
-    smoke: '--keys 10000 --rounds 1 --seconds 0.1 --warm-up 0.05',
-  },
   'page-growth': { commands: ['operation-growth --pages'], smoke: '--only descending' },
   mtls: {
     commands: ['go-client --tls --loads put-leader,put-10,put-100,pages,swap,fan-out-99,put-large --seconds 5'],
