@@ -59,7 +59,7 @@ test('Restore a backup keeps the path and the owner of a separate WAL directory'
   expect(fs.readdirSync(wal).map((name) => fs.statSync(join(wal, name)).uid)).toEqual([ownerId]);
 });
 
-test('Reset the root password opens a member that has a separate WAL directory', async () => {
+test('Reset the root password opens a member that has a separate WAL directory', needsCoreutils, async () => {
   const { home, real, run } = await prepare('a symbolic link');
   const section = fs.readFileSync(join(root, 'docs', 'recovery.md'), 'utf8').split('## Reset the root password')[1]!;
   const [, link, unlink] = /run `(.+?)` before the script, and `(.+?)` after it/.exec(
