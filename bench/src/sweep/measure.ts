@@ -25,11 +25,10 @@ const firstPort = 28_500;
 export async function* measure(job: Job, settings: Settings): AsyncGenerator<SweepRow> {
   const directory = mkdtempSync(join(settings.directory, 'quorate-bench-sweep-'));
   const started = startSides(job, settings, directory);
-  const killSides = (): Promise<unknown> => Promise.all(started.map((side) => side.kill()));
   const deleteFiles = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
   // A suspended process cannot notice that its parent has exited.
   const onExit = (): void => {
-    void killSides();
+    for (const side of started) void side.kill();
     deleteFiles();
   };
   process.once('exit', onExit);
@@ -44,8 +43,8 @@ export async function* measure(job: Job, settings: Settings): AsyncGenerator<Swe
       yield { suite: job.suite.name, name, keyCount: job.keyCount, peer: job.suite.peer, ...rounds };
     }
   } finally {
+    await Promise.all(started.map((side) => side.close()));
     process.off('exit', onExit);
-    await killSides();
     deleteFiles();
   }
 }

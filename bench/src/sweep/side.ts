@@ -1,9 +1,13 @@
 /** Controls the process of one store under test. */
 import { type ChildProcess, fork } from 'node:child_process';
-import { mkdirSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { childrenOf } from '../common/processes.ts';
 import type { Request, Response, Turn } from './side-process.ts';
 import type { Setup, SideOptions } from './suite.ts';
+
+const reapPollMs = 10;
+const reapPollsMax = 500;
 
 /** The process and its children are suspended between turns, so that their background work disturbs no other side. */
 export class Side {
@@ -45,6 +49,15 @@ export class Side {
     this.#signal('SIGSTOP');
   }
 
+  /** Kills the process after it has reaped its children. The CPU time of an orphan would count as another program's. */
+  async close(): Promise<void> {
+    const children = this.#signalChildren('SIGKILL');
+    this.#child.kill('SIGCONT');
+    for (let i = 0; i < reapPollsMax && children.some((pid) => existsSync(`/proc/${pid}`)); i++)
+      await sleep(reapPollMs);
+    await this.kill();
+  }
+
   /** Sends its signals before it returns, so that an exit handler can call it. */
   async kill(): Promise<void> {
     this.#signal('SIGKILL');
@@ -77,14 +90,21 @@ export class Side {
   }
 
   #signal(signal: NodeJS.Signals): void {
-    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
-    for (const pid of childrenOf(this.#child.pid!)) {
+    this.#signalChildren(signal);
+    this.#child.kill(signal);
+  }
+
+  /** Returns the process IDs of the children. */
+  #signalChildren(signal: NodeJS.Signals): number[] {
+    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return [];
+    const children = childrenOf(this.#child.pid!);
+    for (const pid of children) {
       try {
         process.kill(pid, signal);
       } catch {
         // It has exited since it was listed.
       }
     }
-    this.#child.kill(signal);
+    return children;
   }
 }
