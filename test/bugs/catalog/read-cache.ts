@@ -160,7 +160,7 @@ export const readCache: readonly Bug[] = [
     id: 'read-cache-overtakes-forwarded-events',
     fault: "A hit of an attached process does not wait for the watch events on the owner's socket.",
     file: 'packages/quorate/src/replicas/attached-channel.ts',
-    from: 'this.#watches.size > 0 &&',
-    to: 'false &&',
+    from: 'this.#watches.size === 0 ||',
+    to: 'true ||',
   },
 ];

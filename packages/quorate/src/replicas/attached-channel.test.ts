@@ -8,7 +8,6 @@ import { AttachedChannel } from './attached-channel.ts';
 import { encodeMessage, sharedPaths } from './shared-protocol.ts';
 
 const { range } = services.kv.methods;
-const request = range.request.encode(range.request.create({ key: Buffer.from('k') }));
 const attempt = { timeoutMs: undefined, signal: undefined, metadata: { [valuesOnlyHeader]: 'true' } };
 const listener = { decode: RangeResponse.decode, succeeded: () => {}, failed: Promise.reject };
 
@@ -23,7 +22,8 @@ function attach() {
   const feed = new ChangeFeed(clock, { name: 'feed', exists: () => true, append, revoke: () => {} });
   feed.flush(1);
   const read = (target: Uint8Array, position: number): boolean => bytes.copy(target, 0, position) > 0;
-  const directory = { openChangeFile: () => ({ sizeBytes: () => bytes.length, read, close: () => {} }) };
+  const sizeBytes = vi.fn(() => bytes.length);
+  const directory = { openChangeFile: () => ({ sizeBytes, read, close: () => {} }) };
   const renew = vi.fn(() => Promise.resolve(encodeMessage({ feed: 'feed' })));
   const get = vi.fn(() => Promise.resolve(RangeResponse.encode(RangeResponse.create())));
   const unary: Channel['unary'] = (path) => (path === sharedPaths.renewCache ? renew() : get());
@@ -32,13 +32,14 @@ function attach() {
   const connection: Partial<Channel> = { unary, bidiStream };
   const channel = new AttachedChannel(connection as Channel, { clock, capacityBytes: 65_536, directory });
   /** Lets time pass, and resolves with whether the next get is a hit. */
-  const isHitAfter = async (delayMs: number): Promise<boolean> => {
+  const isHitAfter = async (delayMs: number, key = 'k'): Promise<boolean> => {
     clock.advance(delayMs);
     get.mockClear();
+    const request = range.request.encode(range.request.create({ key: Buffer.from(key) }));
     await channel.readCache.call(range.path, request, attempt, listener);
     return get.mock.calls.length === 0;
   };
-  return { clock, feed, events, channel, renew, isHitAfter };
+  return { clock, feed, events, channel, renew, sizeBytes, isHitAfter };
 }
 
 test('has hits for as long as the owner renews them, and for 400 ms after its last response', async () => {
@@ -60,6 +61,23 @@ test('with a watch, sends the first get after each applied entry to the owner, b
   await responses.next();
   feed.flush(3);
   expect(await isHitAfter(1)).toBe(true);
+});
+
+test('checks the feed for every cached key, and once per millisecond for the others', async () => {
+  const { sizeBytes, isHitAfter } = attach();
+  await isHitAfter(0);
+  for (const key of 'abc') await isHitAfter(0, key);
+  expect(sizeBytes).toHaveBeenCalledTimes(1);
+  expect([await isHitAfter(0, 'b'), await isHitAfter(1, 'c'), await isHitAfter(1, 'd')]).toEqual([true, true, false]);
+  expect(sizeBytes).toHaveBeenCalledTimes(4);
+});
+
+test('does not serve a response that it stored before reading the change of its key', async () => {
+  const { feed, isHitAfter } = attach();
+  for (const key of 'ab') await isHitAfter(0, key);
+  feed.invalidateAll(2);
+  feed.flush(2);
+  expect([await isHitAfter(0), await isHitAfter(0), await isHitAfter(0)]).toEqual([false, false, true]);
 });
 
 test('stops renewing once there are no gets', async () => {

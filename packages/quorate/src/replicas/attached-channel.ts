@@ -131,17 +131,17 @@ export class AttachedChannel implements Channel {
 
   #read(path: string, request: Buffer, attempt: Attempt, listener: AttemptListener): Promise<unknown> {
     if (path !== rangePath) return this.#send(path, request, attempt, listener);
-    const response = (this.#usableCache() ?? this.#owner).call(path, request, attempt, listener);
+    const cache = this.#writeCount === 0 ? this.#fed?.cache : undefined;
+    const response = (cache ?? this.#owner).call(path, request, attempt, listener);
     this.#hasRead = true;
     if (this.#renewals === 'idle') void this.#renew();
     return response;
   }
 
-  #usableCache(): ReadCache | undefined {
-    const fed = this.#fed;
-    if (fed === undefined || this.#writeCount > 0 || !fed.follower.catchUp()) return undefined;
-    return this.#watches.size > 0 && fed.receivedIndex < fed.indexes.appliedIndex ? undefined : fed.cache;
-  }
+  readonly #catchUp = (): boolean => {
+    const { follower, indexes, receivedIndex } = this.#fed!;
+    return follower.catchUp() && (this.#watches.size === 0 || receivedIndex >= indexes.appliedIndex);
+  };
 
   #send(path: string, request: Buffer, attempt: Attempt, listener: AttemptListener): Promise<unknown> {
     const fed = this.#fed;
@@ -191,6 +191,7 @@ export class AttachedChannel implements Channel {
     const onHit = (): void => void this.#hitCount++;
     const parts = { clock, channel: this.#owner, indexes, bursts: this.#bursts, allocate: Buffer.allocUnsafe, onHit };
     const follower = new ChangeFollower(file, indexes);
-    this.#fed = { name, file, indexes, follower, cache: new ReadCache(parts), receivedIndex: 0 };
+    const cache = new ReadCache({ ...parts, catchUp: this.#catchUp });
+    this.#fed = { name, file, indexes, follower, cache, receivedIndex: 0 };
   }
 }

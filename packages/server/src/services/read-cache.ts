@@ -21,6 +21,11 @@ export interface ReadCacheOptions {
   /** Returns the memory for a record that the application may keep. */
   readonly allocate: (sizeBytes: number) => Buffer;
   readonly onHit: () => void;
+  /**
+   * Updates `indexes` if they are a copy, and returns whether a get may hit now. That is slow, so gets of uncached
+   * keys do it only once per millisecond: an outdated applied index only makes their response look older.
+   */
+  readonly catchUp?: () => boolean;
 }
 
 const rangePath = kvService.methods.range.path;
@@ -57,7 +62,7 @@ export class ReadCache implements InProcessChannel {
   }
 
   call(path: string, request: Buffer, attempt: Attempt, listener: AttemptListener): Promise<unknown> {
-    const { clock, channel, indexes, allocate } = this.#options;
+    const { clock, channel, indexes, allocate, catchUp } = this.#options;
     const keyStart = path === rangePath ? cacheableKeyStart(request, attempt) : undefined;
     if (keyStart === undefined) return channel.call(path, request, attempt, listener);
     if (this.#credits < 1) {
@@ -65,7 +70,8 @@ export class ReadCache implements InProcessChannel {
       return channel.call(path, request, attempt, listener);
     }
     const nowMs = clock.nowMs();
-    if (nowMs - this.#readMs >= 1) {
+    const isFirstOfMs = nowMs - this.#readMs >= 1;
+    if (isFirstOfMs) {
       this.#readMs = nowMs;
       indexes.readMs = nowMs;
     }
@@ -75,6 +81,7 @@ export class ReadCache implements InProcessChannel {
     const response = this.#lookUp(hash, request, listener.discardsBytes === true ? Buffer.allocUnsafe : allocate);
     if (response !== undefined) return this.#deliver(response, nowMs, attempt.signal);
     this.#credits--;
+    if (isFirstOfMs) catchUp?.();
     return channel.call(path, request, attempt, new Miss(this, hash, request, indexes.appliedIndex, listener));
   }
 
@@ -94,12 +101,12 @@ export class ReadCache implements InProcessChannel {
   }
 
   #lookUp(hash: number, request: Buffer, allocate: ReadCacheOptions['allocate']): RangeResponse | undefined {
-    const { indexes } = this.#options;
+    const { indexes, catchUp } = this.#options;
     const ring = this.#ring;
     const at = ring?.find(hash, request);
     if (at === undefined || this.#deferredBytes > deferredShare * this.#capacityBytes) return undefined;
     const index = ring!.indexAt(at);
-    if (!indexes.isKeyUnchanged(hash, index)) return undefined;
+    if (catchUp?.() === false || !indexes.isKeyUnchanged(hash, index)) return undefined;
     const record = ring!.recordAt(at, allocate);
     if (record.length === 0) return { header: this.#header, kvs: [], more: false, count: 0 };
     const kv = KeyValue.decode(record);
