@@ -2,6 +2,7 @@
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { inspect } from 'node:util';
 import { type ClusterOptions, open, type Quorate, StartError } from 'quorate';
 import { afterAll, expect, test } from 'vitest';
 import { runKvctl } from '../../support/cli/kvctl.ts';
@@ -21,6 +22,9 @@ const table = lines.map((line) =>
 );
 const root = mkdtempSync(join(tmpdir(), 'quorate-reused-'));
 afterAll(() => rmSync(root, { recursive: true, force: true }));
+
+/** What the members have warned about, and why they were refused. A member that cannot start waits without an error. */
+const problems: string[] = [];
 
 /** The hosts a, b, c and d. The cluster consists of the first three. */
 class Site {
@@ -50,7 +54,8 @@ class Site {
   }
 
   async start(name: string, mode: Mode): Promise<Quorate> {
-    const db = await open({ name, dataDir: this.dataDir(name), logger: silent, ...this.optionsOf(name, mode) });
+    const logger = { ...silent, warn: (message: string, fields?: object) => this.#note(name, mode, message, fields) };
+    const db = await open({ name, dataDir: this.dataDir(name), logger, ...this.optionsOf(name, mode) });
     this.#handles.push(db);
     return db;
   }
@@ -74,11 +79,13 @@ class Site {
     const stop = new AbortController();
     let warns = false;
     const warn = (message: string, { reason }: { reason?: unknown } = {}): void => {
+      this.#note(name, mode, message, { reason });
       warns ||= message === 'the data directory does not match the settings' || /is a copy/.test(String(reason));
       if (/does not know this member/.test(String(reason))) stop.abort('waits to be added');
     };
     const options = { name, dataDir, logger: { ...silent, warn }, signal: stop.signal, ...this.optionsOf(name, mode) };
     const db = await open(options).catch((error: unknown) => error);
+    if (db instanceof Error) this.#note(name, mode, db.message);
     if (typeof db === 'string') return db;
     if (db instanceof StartError) return String(identity()) === String(before) ? 'rejects' : 'changes the directory';
     if (db instanceof Error) throw db;
@@ -95,6 +102,10 @@ class Site {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.#handles.map((db) => db.close()));
+  }
+
+  #note(name: string, mode: Mode, message: string, fields: object = {}): void {
+    problems.push(`${this.dataDir(name)} (${mode}): ${message} ${inspect(fields, { breakLength: Infinity })}`);
   }
 }
 
@@ -197,7 +208,8 @@ test.concurrent('that store is rejected if its peers have bootstrapped a cluster
   await expect(reopenToGrow(site, ['a', 'b', 'c'], 'a')).rejects.toThrow('lead to another cluster');
 });
 
-test.concurrent.for(table)('a directory that was %s', async ([kind, ...documented], { expect }) => {
+test.concurrent.for(table)('a directory that was %s', async ([kind, ...documented], { expect, onTestFailed }) => {
+  onTestFailed(() => console.error(problems.join('\n')));
   await using site = new Site(await freePorts(4));
   expect(await rows[kind!]!(site)).toEqual(documented);
 });
