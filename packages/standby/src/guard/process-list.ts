@@ -21,6 +21,15 @@ export function findProcess(os: OperatingSystem, pid: number): ProcessEntry | un
   return os.process.platform === 'linux' ? readStat(os, pid) : listWithPs().find((entry) => entry.pid === pid);
 }
 
+/**
+ * Lists the children of a process that are missing from {@link listProcesses} because /proc is mounted
+ * with `hidepid`. That hides even the user's own processes if they have gained capabilities. Needs Linux.
+ */
+export function hiddenChildren(os: OperatingSystem, parent: number): number[] {
+  const children = readProcFile(os, parent, `task/${parent}/children`).match(/\d+/g) ?? [];
+  return children.map(Number).filter((pid) => readProcFile(os, pid, 'stat') === '');
+}
+
 /** Checks whether another process was started with this `NAME=value` in its environment. Needs Linux. */
 export function hasProcessWith(os: OperatingSystem, variable: string): boolean {
   const others = processIds(os).filter((pid) => pid !== os.process.pid);

@@ -12,6 +12,8 @@ interface FakeProcess {
   readonly started?: number;
   readonly state?: string;
   readonly threadCount?: number;
+  /** True if /proc omits it, as with `hidepid`. */
+  readonly isHidden?: boolean;
 }
 
 /** A Linux host with one process group per session. `signals` omits SIGCONT. */
@@ -21,10 +23,16 @@ function hostWith(initial: Readonly<Record<number, FakeProcess>>) {
   const clock = new ManualClock(0);
   const readFileSync = (path: string): string => {
     const pid = Number(path.split('/')[2]);
+    if (table[pid]!.isHidden) throw new Error('ENOENT');
+    const children = Object.keys(table).filter((child) => table[Number(child)]!.parent === pid);
+    if (path.endsWith('/children')) return children.join(' ');
     const { parent, session, started = 1, state = 'S', threadCount = 1 } = table[pid]!;
     return `${pid} (a) b) ${state} ${parent} ${session} ${session}${' 0'.repeat(13)} ${threadCount} 0 ${started} 0`;
   };
-  const kill = (pid: number, name: string) => name !== 'SIGCONT' && signals.push(`${name} ${pid}`);
+  const kill = (pid: number, name: string): void => {
+    if (pid < 0 && !Object.values(table).some(({ session }) => session === -pid)) throw new Error('ESRCH');
+    if (name !== 'SIGCONT') signals.push(`${name} ${pid}`);
+  };
   const fs = { readdirSync: () => Object.keys(table), readFileSync };
   const os = { clock, fs, process: { platform: 'linux', kill } } as unknown as OperatingSystem;
   return { os, table, signals, clock };
@@ -51,6 +59,33 @@ test("signals no other process of the owner's session", () => {
   const { os, signals } = hostWith({ 2: { parent: 1, session: 2 }, 10: { parent: 2, session: 2 } });
   new ProcessTree(os, { pid: 10, session: 2 }).signal('SIGKILL');
   expect(signals).toEqual(['SIGKILL 10']);
+});
+
+test('signals the process group of a command that /proc hides, until it is empty', () => {
+  const { os, table, signals } = hostWith({ 10: { parent: 1, session: 10, isHidden: true } });
+  const tree = new ProcessTree(os, { pid: 10 });
+  tree.signal('SIGTERM');
+  delete table[10];
+  tree.signal('SIGKILL');
+  table[11] = { parent: 1, session: 10, isHidden: true };
+  tree.signal('SIGKILL');
+  expect(signals).toEqual(['SIGTERM -10']);
+});
+
+test.each([
+  ['its own', 10, -10],
+  ["its owner's", 2, 10],
+])('finds the hidden children of the reaper, for a command in %s session', (_, session, target) => {
+  const { os, signals } = hostWith({
+    5: { parent: 2, session: 5 },
+    10: { parent: 5, session, isHidden: true },
+    11: { parent: 5, session: 11, isHidden: true },
+    20: { parent: 1, session: 20, isHidden: true },
+  });
+  const tree = new ProcessTree(os, { pid: 10, session, reaper: 5 });
+  tree.signal('SIGTERM');
+  tree.signal('SIGKILL');
+  expect(signals).toEqual([`SIGTERM ${target}`, `SIGKILL ${target}`, 'SIGKILL 11']);
 });
 
 test('forgets a process that becomes a daemon before the stop', () => {

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import type { Timer } from '@quorate/base';
 import type { OperatingSystem } from './operating-system.ts';
-import { findProcess, listProcesses, type ProcessEntry } from './process-list.ts';
+import { findProcess, hiddenChildren, listProcesses, type ProcessEntry } from './process-list.ts';
 
 export type StopSignal = 'SIGTERM' | 'SIGKILL';
 
@@ -34,7 +34,10 @@ export function processesOf(os: OperatingSystem, roots: TreeRoots): Processes {
 export class ProcessTree implements Processes {
   readonly #os: OperatingSystem;
   readonly #reaper: number | undefined;
+  readonly #mainPid: number | undefined;
   readonly #mainSession: number | undefined;
+  /** The command's own process group, until it is empty. It may have members that /proc hides. */
+  #group: number | undefined;
   /** Start times of the known processes, by PID. */
   #known: Map<number, string>;
   /** Sessions that a process of the command has created. Only its descendants can be in them. */
@@ -46,10 +49,12 @@ export class ProcessTree implements Processes {
   constructor(os: OperatingSystem, { pid, session = pid, reaper }: TreeRoots) {
     this.#os = os;
     this.#reaper = reaper;
+    this.#mainPid = pid;
     this.#mainSession = session;
+    this.#group = session === pid ? pid : undefined;
     const roots = [pid, reaper].flatMap((root) => (root === undefined ? [] : (findProcess(os, root) ?? [])));
     this.#known = new Map(roots.map((root) => [root.pid, root.started]));
-    this.#sessions = new Set(pid !== undefined && session === pid ? [pid] : []);
+    this.#sessions = new Set(this.#group === undefined ? [] : [this.#group]);
   }
 
   /**
@@ -88,9 +93,11 @@ export class ProcessTree implements Processes {
 
   #send(entries: readonly ProcessEntry[], name: StopSignal): void {
     // Signaling a group is atomic, so it also reaches a process that is just being forked.
-    const targets = new Set(entries.map(({ pid, group }) => (this.#sessions.has(group) ? -group : pid)));
-    for (const pid of targets) {
-      if (pid !== this.#reaper) signalProcess(this.#os, pid, name);
+    const others = entries.filter(({ group }) => group !== this.#group);
+    const targets = new Set(others.map(({ pid, group }) => (this.#sessions.has(group) ? -group : pid)));
+    for (const pid of this.#group === undefined ? targets : [-this.#group, ...targets]) {
+      const hasFailed = pid !== this.#reaper && !signalProcess(this.#os, pid, name);
+      if (hasFailed && -pid === this.#group) this.#group = undefined;
       // A stopped process handles SIGTERM, or reaps its children, only after it continues.
       if (pid === this.#reaper || name === 'SIGTERM') signalProcess(this.#os, pid, 'SIGCONT');
     }
@@ -100,7 +107,10 @@ export class ProcessTree implements Processes {
     const all = listProcesses(this.#os);
     const isKnown = ({ pid, started }: ProcessEntry): boolean => this.#known.get(pid) === started;
     // The kernel reuses the ID of a session only after that has become empty.
-    for (const entry of all) if (!isKnown(entry)) this.#sessions.delete(entry.pid);
+    for (const { pid } of all.filter((entry) => !isKnown(entry))) {
+      this.#sessions.delete(pid);
+      if (pid === this.#group) this.#group = undefined;
+    }
     const roots = all.filter((entry) => isKnown(entry) || this.#sessions.has(entry.session));
     const found = withDescendants(roots, all);
     const sessions = found.flatMap(({ pid, session }) =>
@@ -108,7 +118,17 @@ export class ProcessTree implements Processes {
     );
     this.#sessions = new Set(sessions);
     if (this.#isStopping) this.#known = new Map(found.map(({ pid, started }) => [pid, started]));
-    return found;
+    return [...found, ...this.#findHidden(found)];
+  }
+
+  /** Only the reaper's children can be found, but it adopts each hidden process once its parent is killed. */
+  #findHidden(found: readonly ProcessEntry[]): ProcessEntry[] {
+    const parent = found.find(({ pid }) => pid === this.#reaper)?.pid;
+    if (parent === undefined) return [];
+    return hiddenChildren(this.#os, parent).map((pid) => {
+      const session = pid === this.#mainPid ? this.#mainSession : pid;
+      return { pid, parent, group: pid, session, started: '' };
+    });
   }
 }
 

@@ -45,7 +45,7 @@ function kernelFile({ processes, watchdog }: Host, path: string): string | undef
   if (path === watchdogState) return watchdog.isArmed ? 'active\n' : 'inactive\n';
   const [, directory, pid, file] = path.split('/');
   const found = directory === 'proc' ? processes.get(Number(pid)) : undefined;
-  if (found === undefined) return undefined;
+  if (found === undefined || file === 'task') return undefined;
   if (file === 'stat') return `${pid} (a) b) S ${found.parent ?? 1} ${pid} ${found.session}${' 0'.repeat(15)} ${pid}`;
   return Object.entries(found.env)
     .map(([name, value]) => `${name}=${value}\0`)
