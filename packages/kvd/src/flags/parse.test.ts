@@ -350,6 +350,7 @@ describe('ETCD_ environment variables', () => {
   test.each([
     ['DATA_DIR', '/var/lib/kvd', '/volume'],
     ['LISTEN_CLIENT_URLS', 'http://0.0.0.0:2379', 'http://127.0.0.1:2379'],
+    ['ADVERTISE_CLIENT_URLS', 'http://localhost:2379', 'http://m1:2379'],
   ])('rejects an ETCD_%s that the preset of an image overrides', (name, preset, wanted) => {
     const withEtcd = (value: string): Record<string, string> => ({ [`KVD_${name}`]: preset, [`ETCD_${name}`]: value });
     expect(errorOf([], withEtcd(wanted)).message).toContain(
