@@ -61,6 +61,8 @@ test.each([
     'autoCompaction must be true, false,',
   ],
   [{ tuning: { autoCompaction: { mode: 'revision', revisions: 1, keep: 1 } } }, 'autoCompaction has no option "keep"'],
+  [{ tuning: { autoCompaction: { mode: 'revision', revisions: 1, versionsMax: 9 } } }, 'versionsMax has no effect'],
+  [{ tuning: { autoCompaction: { mode: 'revision', revisions: 1, versionBytesMax: 9 } } }, 'versionBytesMax has no'],
   [{ cluster: { state: 'Existing' } }, "state must be one of new, existing, not 'Existing'"],
   [{ auth: true }, /^open has no option "auth"; .* call db\.auth\.enable\(\)$/],
   [{ password: 'p' }, /^open has no option "password"; .* call db\.auth\.enable\(\)$/],

@@ -122,12 +122,13 @@ describe('the client port of an embedded member', () => {
 });
 
 test('a metrics port serves health and metrics, but no data', async () => {
-  const db = await opening({ listenMetricsUrls: listenClientUrls, enableGrpcGateway: true });
+  const db = await opening({ listenMetricsUrls: listenClientUrls });
   expect(db.clientPorts).toEqual([]);
   const [port] = db.metricsPorts;
   expect((await get(port, '/health'))[0]).toBe(200);
   expect((await get(port, '/metrics'))[0]).toBe(200);
-  expect((await get(port, '/v3/kv/range', range))[0]).toBe(404);
+  const withGateway = await opening({ listenClientUrls, listenMetricsUrls: listenClientUrls, enableGrpcGateway: true });
+  expect((await get(withGateway.metricsPorts[0], '/v3/kv/range', range))[0]).toBe(404);
 });
 
 const secure = { inMemory: true, listenClientUrls: ['https://127.0.0.1:0'] };
@@ -149,6 +150,14 @@ test.each([
   [{ inMemory: true, listenClientUrls, trustedCaFile: 'ca' }, 'trustedCaFile has no effect: no URL starts with https'],
   [{ inMemory: true, certFile: 'c', keyFile: 'k' }, 'certFile has no effect without listenClientUrls'],
   [{ inMemory: true, enableGrpcGateway: true }, 'enableGrpcGateway has no effect without listenClientUrls'],
+  [
+    { inMemory: true, listenMetricsUrls: listenClientUrls, dashboard: true },
+    'dashboard has no effect without listenClientUrls',
+  ],
+  [
+    { inMemory: true, listenMetricsUrls: listenClientUrls, hostWhitelist: ['a'] },
+    'hostWhitelist has no effect without listenClientUrls',
+  ],
   [{ inMemory: true, listenClientUrls, cors: 'http://a' }, 'cors must be a list'],
   [{ inMemory: true, listenClientUrls, cors: ['a.example'] }, 'cors: "a.example" is not an origin'],
   [{ inMemory: true, listenClientUrls, hostWhitelist: ['a:1'] }, 'hostWhitelist: "a:1" is not a host'],
