@@ -373,6 +373,22 @@ describe('a cache', () => {
     expect(await value(Promise.all([7, 8].map((key) => here.delete(key))))).toEqual([true, false]);
   });
 
+  test('follows the changes of a key that ends with half of a character', async () => {
+    const { clock, here, there, value } = await setUp();
+    const key = 'search/😀'.slice(0, -1);
+    await value(here.get(key, () => 'old'));
+    await value(there.set(key, 'new'));
+    await clock.run(10);
+    expect(await value(here.get(key))).toBe('new');
+  });
+
+  test('rejects an array, bytes or a date as a key, because different ones have the same text', async () => {
+    const { here, value } = await setUp();
+    for (const key of [['user', { id: 1 }], Buffer.of(0x80), new Date(1)])
+      await expect(value(here.get(key as never, () => 1))).rejects.toThrow('a cache key must be a string or a number');
+    expect(await value(here.get(new URL('file:///a') as never, () => 1))).toBe(1);
+  });
+
   test('rejects invalid keys, unknown options and extra arguments', async () => {
     const { here } = await setUp();
     await expect(here.get(undefined as never)).rejects.toThrow('a cache key must be a string or a number');

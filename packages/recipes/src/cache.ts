@@ -4,7 +4,7 @@
  * @module cache
  */
 
-import { inspect } from 'node:util';
+import { inspect, types } from 'node:util';
 import { sleep, unlessAborted, unreferenced, withSignal } from '@quorate/base';
 import { ClosedError, EventType, type Limits, type ValueSpace, type WatchEvent } from '@quorate/client';
 import {
@@ -286,12 +286,21 @@ export class Cache<Value = unknown> {
   }
 }
 
-/** Throws TypeError for keys that would collide, such as undefined or plain objects. */
+/**
+ * Returns the key as UTF-8 stores it, which is how watch events name it. Throws TypeError for keys
+ * whose texts would collide. An object with a text of its own, such as a URL, is accepted.
+ */
 function keyText(key: unknown): string {
-  if (typeof key === 'string') return key;
-  const text = key === undefined || key === null || typeof key === 'function' ? undefined : String(key);
-  if (text !== undefined && !text.startsWith('[object ')) return text;
+  if (typeof key === 'string') return wellFormed(key);
+  const isLossy = typeof key === 'function' || Array.isArray(key) || ArrayBuffer.isView(key) || types.isDate(key);
+  const text = key === undefined || key === null || isLossy ? undefined : String(key);
+  if (text !== undefined && !text.startsWith('[object ')) return wellFormed(text);
   throw new TypeError(`a cache key must be a string or a number, not ${inspect(key, { depth: 0 })}`);
+}
+
+function wellFormed(text: string): string {
+  // Node.js 20 has this method of ES2024.
+  return (text as string & { toWellFormed(): string }).toWellFormed();
 }
 
 function checkOverlap(name: string): void {
