@@ -105,7 +105,29 @@ describe.each(servers)('on $name', ({ start }) => {
     expect(await load(stdout.replace('vv', 'vvv'), '--overwrite')).toMatchObject({ code: 3 });
     expect(await load(stdout, '--overwrite')).toMatchObject({ code: 0 });
     expect(await read('max/')).toMatchObject([{ lease, value: { length: fits } }]);
-    await expectRoundTrip('max/');
+    await remove('max/');
+    // A plain put could replace a key that another client has just created.
+    expect(await load(stdout)).toMatchObject({ code: 3, stderr: expect.stringContaining('is new; add --overwrite') });
+    expect(await read('max/')).toEqual([]);
+    expect(await load(stdout, '--overwrite')).toMatchObject({ code: 0 });
+    expect(await read('max/')).toMatchObject([{ value: { length: fits } }]);
+  });
+
+  test('rejects a value near the request limit before the first write, or else loads it', async () => {
+    const key = `near/${'k'.repeat(200)}`;
+    let [fits, tooLarge] = [1_572_864 - 512, 1_572_864 - 384];
+    while (tooLarge - fits > 1) {
+      const size = (fits + tooLarge) >> 1;
+      // The first line is the larger put, but the smaller transaction, which has the key twice.
+      const lines = [
+        { key: 'near/a', value: 'v'.repeat(size + 300) },
+        { key, value: 'v'.repeat(size) },
+      ];
+      const { code } = await load(lines.map((line) => JSON.stringify(line)).join('\n'));
+      expect([code, (await remove('near/')).deleted]).toEqual(code === 0 ? [0, 2] : [3, 0]);
+      [fits, tooLarge] = code === 0 ? [size, tooLarge] : [fits, size];
+    }
+    expect([fits > 1_572_864 - 512, tooLarge < 1_572_864 - 384]).toEqual([true, true]);
   });
 
   test('gives each key its TTL', async () => {

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { type NumberedEntry, withCheckedInput } from './checked-input.ts';
 import { endLine, formatEntry, formatHeader, parseLine } from './format.ts';
 
-const options = { lineBytesMax: 1_000, onProgress: () => {} };
+const options = { lineBytesMax: 1_000, requestBytesOf: () => 0, onProgress: () => {} };
 const start = formatHeader(7);
 const a = '{"key":"a","value":"1"}';
 const b = '{"key":"b","value":"2"}';

@@ -6,7 +6,6 @@ import { randomUUID } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PutRequest } from '@quorate/proto';
 import { fromBytes } from '../text/bytes.ts';
 import { type Entry, endLine, type Line, LineError, parseLine } from './format.ts';
 import { type TextLine, textLines } from './text-lines.ts';
@@ -19,7 +18,7 @@ export interface InputSummary {
   readonly count: number;
   readonly lowestKey: Buffer;
   readonly highestKey: Buffer;
-  /** The entry that needs the largest request. */
+  /** The entry with the highest `requestBytesOf`. */
   readonly largest: NumberedEntry;
 }
 
@@ -32,35 +31,30 @@ export interface CheckedInput {
 
 export interface CheckOptions {
   readonly lineBytesMax: number;
+  readonly requestBytesOf: (entry: Entry) => number;
   readonly onProgress: (count: number) => void;
 }
 
 const chunkBytes = 64 * 1024;
-/** No lease ID that a member chooses has a longer encoding. */
-const longestLeaseId = 2n ** 63n - 1n;
 
 /** Checks `source`, which it starts to read only when it is ready, and then runs `body`. Throws LineError. */
 export async function withCheckedInput<T>(
   source: () => AsyncIterable<Uint8Array>,
-  { lineBytesMax, onProgress }: CheckOptions,
+  options: CheckOptions,
   body: (input: CheckedInput) => Promise<T>,
 ): Promise<T> {
+  const { lineBytesMax } = options;
   const path = join(tmpdir(), `kvctl-load-${randomUUID()}`);
   const copy = await open(path, 'wx+', 0o600).catch(failCopy);
   try {
     // Without a name, the copy cannot outlive the process, even after SIGKILL.
     await unlink(path);
     const entries = (): AsyncGenerator<NumberedEntry> => entriesOf(chunksOf(copy), lineBytesMax);
-    const summary = await check(entriesOf(copying(source(), copy), lineBytesMax), entries, onProgress);
+    const summary = await check(entriesOf(copying(source(), copy), lineBytesMax), entries, options);
     return await body({ summary, entries });
   } finally {
     await copy.close();
   }
-}
-
-/** Returns the size of a put that writes the entry. */
-export function requestBytesOf({ key, value, ttl }: Entry): number {
-  return PutRequest.size(PutRequest.create({ key, value, lease: ttl === undefined ? 0n : longestLeaseId }));
 }
 
 function failCopy(cause: Error): never {
@@ -118,9 +112,10 @@ function parseNumbered({ number, text }: TextLine): Line {
 async function check(
   entries: AsyncIterable<NumberedEntry>,
   reread: () => AsyncIterable<NumberedEntry>,
-  onProgress: (count: number) => void,
+  { requestBytesOf, onProgress }: CheckOptions,
 ): Promise<InputSummary | undefined> {
   let summary: { -readonly [Field in keyof InputSummary]: InputSummary[Field] } | undefined;
+  let largestBytes = 0;
   const leases = new Map<string, Pick<NumberedEntry, 'ttl' | 'lineNumber'>>();
   // Only a key that is out of order can repeat an earlier one, so sorted input needs no memory here.
   const unsortedLines = new Map<string, number>();
@@ -138,7 +133,8 @@ async function check(
     else if (key.compare(summary.highestKey) > 0) summary.highestKey = key;
     else unsortedLines.set(fromBytes(key), lineNumber);
     if (key.compare(summary.lowestKey) < 0) summary.lowestKey = key;
-    if (requestBytesOf(entry) > requestBytesOf(summary.largest)) summary.largest = entry;
+    const requestBytes = requestBytesOf(entry);
+    if (requestBytes > largestBytes) [summary.largest, largestBytes] = [entry, requestBytes];
     onProgress(++summary.count);
   }
   if (unsortedLines.size === 0) return summary;
