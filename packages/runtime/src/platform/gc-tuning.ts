@@ -1,5 +1,5 @@
 /**
- * Tunes V8's garbage collection for a process that only runs a member.
+ * Tunes V8's garbage collection for a process that only runs a member, or `kvctl load`.
  *
  * - By default, V8 runs many full collections per second under load. Log entries and staged rows
  *   live just long enough to reach the old generation, and every 64 MB of off-heap value buffers
