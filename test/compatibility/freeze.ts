@@ -22,6 +22,7 @@ os.hostname = () => 'frozen';
 syncBuiltinESMExports();
 const { Client, op, open, StandbyAdmin, StandbyGroup } = await import('quorate');
 const { Cache } = await import('quorate/cache');
+const { Collection } = await import('quorate/collection');
 const express = await import('quorate/express-session');
 const fastify = await import('quorate/fastify-session');
 const { KeyvStore } = await import('quorate/keyv');
@@ -145,6 +146,7 @@ async function freezeRecipes(): Promise<Pick<Manifest, 'runs'>> {
   await writeStandbyGroups(db);
   await writeQueues(db);
   await writeEntries(db);
+  await writeCollection(db);
   const runs: number[] = [];
   const ticks = schedule(db, 'tick', { cron: '* * * * * *', missed: 'all' }, ({ dueAt }) => runs.push(+dueAt / 1_000));
   await until(async () => runs.length >= 2);
@@ -214,6 +216,17 @@ async function writeEntries(db: Quorate): Promise<void> {
   await storage.setItemRaw('raw', Buffer.of(0, 255, 32), { ttl: 3_600 });
   await new RateLimiter(db, 'logins', { points: 3, duration: 3_600 }).consume('ada');
   await publish(db, 'news', 'old');
+}
+
+/** Writes a collection with a unique index, a secondary one that was built later, and every type of indexed value. */
+async function writeCollection(db: Quorate): Promise<void> {
+  const users = new Collection(db, 'users', { unique: ['email'] });
+  await users.put('ada', { email: 'ada@example.com', team: 'red', rank: 10 });
+  await users.put('bob', { email: 'Bob É!', team: 'red', rank: -2.5 });
+  await users.put('cy', { email: null, team: 'red', rank: new Date(0) });
+  await users.put('di', { team: 'red', rank: true });
+  await users.put('guest', { email: 'guest@example.com', team: 'blue' }, { ttl: 3_600 });
+  await new Collection(db, 'users', { indexes: [['team', 'rank']] }).ready();
 }
 
 /** Fills more than one WAL segment, and leaves overwritten, compacted, binary, large and leased keys. */

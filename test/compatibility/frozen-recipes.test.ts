@@ -2,6 +2,7 @@
 import { promisify } from 'node:util';
 import { StandbyAdmin, StandbyGroup, standbyDefaults } from '@quorate/quorate';
 import { Cache } from '@quorate/recipes/cache';
+import { Collection } from '@quorate/recipes/collection';
 import * as express from '@quorate/recipes/express-session';
 import * as fastify from '@quorate/recipes/fastify-session';
 import { KeyvStore } from '@quorate/recipes/keyv';
@@ -116,6 +117,31 @@ test.for(releasesSince('0.12.0'))('a channel that %s has used delivers only new 
   await expect.poll(() => received, soon).toEqual(['new']);
   await subscription.close();
 });
+
+test.for(releasesSince('0.18.0'))(
+  'a collection of %s keeps its records, and its indexes need no build',
+  async (version) => {
+    const db = await thaw(version).open('recipes');
+    const schemaKey = 'collection/users/schema';
+    const schema = await db.json.entry(schemaKey);
+    const users = new Collection(db, 'users', { unique: ['email'], indexes: [['team', 'rank']] });
+    const idsOf = async (where: Record<string, string | null>): Promise<string[]> => [
+      ...(await users.map(where)).keys(),
+    ];
+    expect(await users.find({ email: 'Bob É!' })).toEqual(['bob', { email: 'Bob É!', team: 'red', rank: -2.5 }]);
+    expect(await idsOf({ team: 'red' })).toEqual(['di', 'bob', 'ada', 'cy']);
+    expect(await idsOf({ email: null })).toEqual(['cy', 'di']);
+    expect(await users.reindex()).toEqual({ added: 0, removed: 0 });
+
+    const undeclared = new Collection(db, 'users');
+    await expect(undeclared.put('twin', { email: 'ada@example.com' })).rejects.toMatchObject({ ids: ['ada', 'twin'] });
+    await undeclared.update('ada', (user) => ({ ...user, team: 'blue' }));
+    expect(await idsOf({ team: 'blue' })).toEqual(['guest', 'ada']);
+    await db.lease.revoke((await db.kv.get('collection/users/records/guest')).kvs[0]!.lease);
+    expect([await users.count({ team: 'blue' }), await users.count({ team: 'red' })]).toEqual([1, 3]);
+    expect(await db.json.entry(schemaKey)).toEqual(schema);
+  },
+);
 
 test.for(releasesSince('0.4.5'))('standby groups of %s keep their settings, members and state', async (version) => {
   const db = await thaw(version).open('recipes');
