@@ -364,10 +364,42 @@ describe('builds', () => {
     const duplicate = { name: 'DuplicateError', ids: ['0000', idOf(i)] };
     await expect(users.ready()).rejects.toMatchObject(duplicate);
     await expect(users.find({ email: '0@x' })).rejects.toMatchObject(duplicate);
-    const warnings = await warningsOf(() => users.put(idOf(i), { email: 'fixed' }));
-    expect(warnings).toEqual([expect.stringContaining('writes do not enforce a unique index')]);
+    const unavailable = {
+      code: 'indexUnavailable',
+      message: expect.stringContaining('call ready()'),
+      cause: duplicate,
+    };
+    await expect(users.put('new', { email: '2@x' })).rejects.toMatchObject(unavailable);
+    await expect(users.update('0003', () => ({ email: '2@x' }))).rejects.toMatchObject(unavailable);
+    await users.put('0003', { email: '3@x', score: 7 });
+    await plain.put(idOf(i), { email: 'fixed' });
     await users.ready();
     expect([await users.reindex(), await indexKeyCount(db)]).toEqual([clean, 600]);
+  });
+
+  test('of a unique index delay only the writes of new values, and then check them', async () => {
+    const { db } = await setUp(300);
+    const users = new Collection<User>(db, 'users', { unique: ['email'] });
+    let claims: Promise<unknown> | undefined;
+    beforeBatch(db, 1, async () => {
+      claims = Promise.allSettled([
+        users.put('twin', { email: '299@x' }),
+        users.update('0001', () => ({ email: '298@x' })),
+        atomically(db, (tx) => users.in(tx).create('other twin', { email: '297@x' })),
+        users.put('new', { email: 'free' }),
+      ]);
+      await users.update('0002', (user) => ({ ...user, score: -1 }));
+      await users.put('anonymous', { email: null });
+      await users.delete('0003');
+    });
+    await users.ready();
+    expect(await claims).toMatchObject([
+      { reason: { code: 'duplicate', ids: ['0299', 'twin'] } },
+      { reason: { code: 'duplicate', ids: ['0298', '0001'] } },
+      { reason: { code: 'duplicate', ids: ['0297', 'other twin'] } },
+      { status: 'fulfilled' },
+    ]);
+    expect([await users.count(), await users.reindex()]).toEqual([301, clean]);
   });
 
   test('reject a new duplicate, but not a write of an old one', async () => {
@@ -411,9 +443,11 @@ describe('a process that declares an index', () => {
       () => users.find({ email: '0@x' }),
       () => users.map({ team: 'red' }),
       () => users.count({ team: 'red' }),
+      () => users.put('twin', { email: '1@x' }),
     ])
       await expect(query()).rejects.toThrow(/was dropped/);
-    expect(await warningsOf(() => users.put('0000', { email: 'new' }))).toHaveLength(1);
+    await users.put('0000', { email: '0@x' });
+    await plain.put('0000', { email: 'new' });
     expect(await indexKeyCount(db)).toBe(0);
     await declare().ready();
     expect([(await users.find({ email: 'new' }))?.[0], await users.count({ team: 'red' })]).toEqual(['0000', 2]);

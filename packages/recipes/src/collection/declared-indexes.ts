@@ -5,7 +5,7 @@ import { callListener, errorText, isTransient, warnOnce, within } from '@quorate
 import { Backfill } from './backfill.ts';
 import type { Catalog } from './catalog.ts';
 import { errorOf, IndexUnavailableError } from './errors.ts';
-import { type Definition, type Index, indexIn, isLive, type Schema } from './format.ts';
+import { type Definition, type Index, indexIn, type Schema } from './format.ts';
 
 /** The progress of an index build. */
 export interface BuildProgress {
@@ -39,6 +39,11 @@ export class DeclaredIndexes {
     return this.#missingIn(schema).length === 0;
   }
 
+  /** Returns the unique indexes that are not ready, and so cannot tell whether a value is free. */
+  unenforcedIn(schema: Schema): Definition[] {
+    return this.definitions.filter((one) => one.isUnique && indexIn(schema, one)?.state !== 'ready');
+  }
+
   /** Adds the missing indexes without waiting for their builds. Concurrent calls share one attempt. */
   register(): Promise<Schema> {
     this.#registering ??= this.#add().finally(() => {
@@ -47,13 +52,11 @@ export class DeclaredIndexes {
     return this.#registering;
   }
 
-  /** Resumes the builds that a write has seen, and warns of unique indexes that it cannot enforce. */
+  /** Resumes the builds that a write has seen. */
   observe(schema: Schema): void {
     for (const definition of this.definitions) {
       const index = indexIn(schema, definition);
       if (index?.state === 'building') void this.#build(index);
-      else if (index?.isUnique === true && !isLive(index))
-        warnOnce(`writes do not enforce a unique index: ${this.unavailable(index).message}`, `not live ${index.id}`);
     }
   }
 
@@ -132,7 +135,7 @@ export class DeclaredIndexes {
   #warnIfFailed(built: Index): void {
     const index = indexIn(this.#catalog.lastSeen, built);
     if (index?.state !== 'failed' || this.#listeners.size > 0) return;
-    warnOnce(`an index build has failed: ${this.unavailable(index).message}`, `not live ${index.id}`);
+    warnOnce(`an index build has failed: ${this.unavailable(index).message}`, `failed ${index.id}`);
   }
 
   /** Returns the error for an index that is not live. */

@@ -25,7 +25,10 @@ export class DuplicateError extends Error {
   }
 }
 
-/** A query or a build needs an index that was dropped, or that is newer than a `readOnly` transaction. */
+/**
+ * A call needs an index that was dropped or is newer than a `readOnly` transaction, or a write needs a
+ * unique index whose build has failed. In that case, `cause` is the error of the build.
+ */
 export class IndexUnavailableError extends Error {
   static {
     brand(IndexUnavailableError, 'IndexUnavailableError');
@@ -35,8 +38,8 @@ export class IndexUnavailableError extends Error {
   /** The fields of the index. */
   readonly fields: readonly string[];
 
-  constructor(collection: string, fields: readonly string[], reason: string) {
-    super(`the index on ${fields.join(', ')} of collection ${JSON.stringify(collection)} ${reason}`);
+  constructor(collection: string, fields: readonly string[], reason: string, options?: { readonly cause?: unknown }) {
+    super(`the index on ${fields.join(', ')} of collection ${JSON.stringify(collection)} ${reason}`, options);
     this.name = 'IndexUnavailableError';
     this.fields = fields;
   }

@@ -35,7 +35,7 @@ export class Inserter {
     // A failed commit costs a disk sync, which an overwrite must not pay.
     if ((await db.kv.get(recordKey, undefined, valuesOnly(limits, 'decoded'))).kvs.length > 0) return false;
     const { lastSeen: schema, isUnchanged } = this.#catalog;
-    if (!this.#declared.areIn(schema)) return false;
+    if (!this.#declared.areIn(schema) || this.#declared.unenforcedIn(schema).length > 0) return false;
     const conditions = [isUnchanged, compare.version(recordKey, '=', 0)];
     const success = [op.put(recordKey, text)];
     for (const index of schema.indexes.filter(isLive)) {

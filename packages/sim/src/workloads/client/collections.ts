@@ -131,8 +131,12 @@ export class Collections extends ClientWorkload {
     this.expect(left.length === 0, () => `dropping the index on ${fields} left ${left[0]!.key}`);
   }
 
-  async #put({ actor, users }: Release): Promise<void> {
+  async #put({ actor, users, isNew }: Release): Promise<void> {
     const user = this.#drawUser(actor);
+    this.#commitChecks.set(user.stamp, ({ key }, before) => {
+      const isClaim = user.handle !== null && user.handle !== before.users.get(key.slice(recordPrefix.length))?.handle;
+      return isNew && isClaim && !isReady(before, ['handle']) ? 'claimed a handle without a ready index' : undefined;
+    });
     await users.put(pick(this.random, this.#ids), user, { ...this.limits(actor), ...this.#drawTtl() });
     this.#expectStored(user);
   }
@@ -271,7 +275,7 @@ export class Collections extends ClientWorkload {
     } catch (error) {
       this.fallback('a write failed for an expired lease')(error instanceof KvError && error.code === 'leaseNotFound');
       if (!(error instanceof DuplicateError || error instanceof IndexUnavailableError)) throw error;
-      const cause = error instanceof DuplicateError ? 'failed' : 'dropped';
+      const cause = error instanceof DuplicateError || error.cause instanceof DuplicateError ? 'failed' : 'dropped';
       const isUnusable = statesSince().some((state) => indexOn(state, error.fields)?.state === cause);
       const isTaken = error instanceof DuplicateError && statesSince().some(({ users }) => users.has(error.ids[0]));
       this.expect(isUnusable || isTaken, () => `nothing explains ${error}`);
