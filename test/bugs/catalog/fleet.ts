@@ -82,8 +82,8 @@ export const fleet: readonly Bug[] = [
     fault:
       'Every restore adds the same bump, so a second restore of one backup repeats the fencing tokens of the first.',
     file: 'packages/server/src/start/recovered-revision.ts',
-    from: 'Math.max(byClock, revision + bumpMin + margin)',
-    to: 'revision + bumpMin',
+    from: 'byClock > Math.max(revision, clockRevisionMin) ? byClock : revision + bumpWithoutClock',
+    to: 'revision + bumpWithoutClock',
   },
   {
     id: 'restore-inferred-from-member-ids',

@@ -10,38 +10,40 @@ test('counts 4,000 revisions per millisecond since 2026', () => {
   expect(revisionAfterRecovery(7, Date.UTC(2027, 0))).toBe(126_144_000_000_000);
 });
 
-test('adds exactly 1,000,000,000 if the clock is far behind', () => {
+test('adds 1,000,000,000 if the clock was reset, or is behind the data', () => {
   expect(revisionAfterRecovery(7, 0)).toBe(1_000_000_007);
+  expect(revisionAfterRecovery(7, Date.UTC(2026, 0) + 60_000)).toBe(1_000_000_007);
   expect(revisionAfterRecovery(2e14, Date.UTC(2027, 0))).toBe(200_001_000_000_000);
 });
 
-test('adds at least 1,000,000,000, and leaves room for writes, whatever the clock says', () => {
-  expect(revisionAfterRecovery(7, Date.UTC(2026, 0) + 1)).toBeGreaterThanOrEqual(1_000_000_007);
+test('raises the revision, and leaves room for writes, whatever the clock says', () => {
   fc.assert(
     fc.property(revisions, anyTimes, (revision, wallMs) => {
       const result = revisionAfterRecovery(revision, wallMs);
-      return Number.isInteger(result) && result >= revision + 1e9 && result <= 2 ** 52 + 2e9;
+      return Number.isInteger(result) && result > revision && result <= 2 ** 52 + 1e9;
     }),
   );
 });
 
-test('a second recovery of the same data passes 10,000 writes/s on the first, also after several recoveries in a row', () => {
-  const delays = fc.integer({ min: 1, max: 1e8 });
+test('adds at least 1,000,000,000 to data that was never recovered, whatever the clock says', () => {
   fc.assert(
-    fc.property(fc.nat(), rightTimes, fc.nat(7), delays, (original, wallMs, earlierCount, delayMs) => {
-      let revision = original;
-      for (let i = 0; i < earlierCount; i++) revision = revisionAfterRecovery(revision, wallMs);
-      const reached = revisionAfterRecovery(revision, wallMs) + 10 * delayMs;
-      return revisionAfterRecovery(revision, wallMs + delayMs) >= reached;
-    }),
+    fc.property(fc.nat(), anyTimes, (revision, wallMs) => revisionAfterRecovery(revision, wallMs) >= revision + 1e9),
   );
 });
 
-test('a restore of an older backup passes two recoveries in a row after five minutes', () => {
+test('passes every earlier revision in any sequence of recoveries, from backups of any age, at 1,000,000 writes/s', () => {
+  const steps = fc.array(fc.record({ backup: fc.nat(), delayMs: fc.integer({ min: 1, max: 600_000 }) }));
   fc.assert(
-    fc.property(fc.nat(), rightTimes, fc.nat(300_000), (original, wallMs, gapMs) => {
-      const second = revisionAfterRecovery(revisionAfterRecovery(original, wallMs), wallMs + gapMs);
-      return revisionAfterRecovery(original, wallMs + 301_000) > second;
+    fc.property(fc.nat(), rightTimes, steps, (original, startMs, recoveries) => {
+      const backups = [original];
+      let [revision, wallMs] = [original, startMs];
+      for (const { backup, delayMs } of recoveries) {
+        const reached = revision + 1_000 * delayMs;
+        wallMs += delayMs;
+        backups.push(revision, reached);
+        revision = revisionAfterRecovery(backups[backup % backups.length]!, wallMs);
+        expect(revision).toBeGreaterThan(reached);
+      }
     }),
   );
 });
