@@ -190,14 +190,13 @@ describe('a restore', () => {
     expect(readdirSync(directory).filter((name) => name.startsWith('other'))).toEqual([]);
   });
 
-  test('of several members adds 1,000,000,000 without a flag, and says what a second restore needs', async () => {
+  test('of several members fails without a bump, and succeeds with the flag that the error gives', async () => {
     const members = '--initial-cluster default=http://localhost:2380,other=http://localhost:2381';
-    const args = `snapshot restore ${byKvctl.file} --data-dir ${directory}/several ${members}`.split(' ');
-    expect(await runKvctlHere({ args }, '127.0.0.1:1')).toMatchObject({
-      code: 0,
-      stdout: expect.stringContaining(`Raised the revision from ${byKvctl.revision} by 1000000000,`),
-      stderr: expect.stringMatching(/A second restore of this backup.* the same --bump-time/),
-    });
+    const line = `snapshot restore ${byKvctl.file} --data-dir ${directory}/several ${members}`;
+    const { code, stderr } = await runKvctlHere({ args: line.split(' ') }, '127.0.0.1:1');
+    expect([code, readdirSync(directory).filter((name) => name.startsWith('several'))]).toEqual([1, []]);
+    const [, flag] = /add (--bump-time \S+), with the same value on every member/.exec(stderr) ?? [];
+    expect(await kvctl(`${line} ${flag}`.split(' '))).toMatch(/, at revision \d{15,}\n/);
   });
 
   test('rejects invalid flags with the messages and exit codes of etcdutl', async () => {

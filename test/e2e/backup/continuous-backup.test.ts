@@ -80,11 +80,12 @@ test('restores a lost cluster with at most one second of writes missing', async 
 
   const restored = await KvdCluster.create(3);
   open.push(() => restored.close());
+  const state = ['--rev', String(lastRevision), '--bump-time', new Date().toISOString()];
   for (const { options } of restored.members) {
     const { name, directory: dataDir, peerPort, initialCluster } = options;
     const place = ['--data-dir', dataDir, '--name', name, '--initial-cluster', initialCluster];
     const urls = ['--initial-advertise-peer-urls', `http://127.0.0.1:${peerPort}`];
-    await kvctl(['backup', 'restore', backup, '--rev', String(lastRevision), ...place, ...urls]);
+    await kvctl(['backup', 'restore', backup, ...state, ...place, ...urls]);
   }
   for (const member of restored.members) member.start();
   await restored.healthy();

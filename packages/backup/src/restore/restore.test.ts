@@ -152,8 +152,7 @@ describe('restored directory', { timeout: 60_000 }, () => {
 
   test.for<[string, Partial<RestoreOptions>, number]>([
     ['the clock for a single member', { members: members.slice(1) }, 126_144_000_000_000],
-    ['the minimum if that clock is behind', { members: members.slice(1), clock: clockAt(0) }, 1_000_000_007],
-    ['the minimum for several members', {}, 1_000_000_007],
+    ['1,000,000,000 if that clock is behind', { members: members.slice(1), clock: clockAt(0) }, 1_000_000_007],
     ['the time that several members are given', { bumpTimeMs: nowMs + 1 }, 126_144_000_004_000],
   ])('is bumped by default, by %s', async ([, options, revision]) => {
     const defaults = { bumpRevision: undefined, clock: clockAt(nowMs) };
@@ -226,7 +225,7 @@ describe('restored directory', { timeout: 60_000 }, () => {
     const bytes = await backupOf(await oldStore());
     const hostOf = (name: string, i: number) => ({ name, clock: clockAt(nowMs + i), random: new SeededRandom(i) });
     const all = await Promise.all(
-      ['a', 'b'].map((name, i) => restore(bytes, { ...hostOf(name, i), bumpRevision: undefined })),
+      ['a', 'b'].map((name, i) => restore(bytes, { ...hostOf(name, i), bumpRevision: undefined, bumpTimeMs: nowMs })),
     );
     const rows = all.map(({ store }) => Object.values(buckets).map((bucket) => store.range(bucket, { from: '' })));
     expect(rows[0]).toEqual(rows[1]);
