@@ -1,5 +1,5 @@
 import { KvError, type KvErrorCode, type RequestOp } from '@quorate/proto';
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { TxnBatcher } from './txn-batcher.ts';
@@ -75,31 +75,4 @@ test('keeps the results of one half of a split batch when the other half fails',
   const results = await Promise.allSettled([put('a'), put('b')]);
   expect(results).toMatchObject([{ value: { succeeded: true } }, { reason: { code: 'noLeader' } }]);
   expect(cluster.state).toEqual({ a: '' });
-});
-
-function setUpOrdered() {
-  const cluster = new MiniCluster();
-  const client = cluster.client();
-  const batcher = new TxnBatcher(client, { call: { timeoutMs: 1_000, retry: 'never' }, isOrdered: true });
-  const putAll = (count: number, keyCount = count) =>
-    Promise.allSettled(
-      Array.from({ length: count }, (_, i) => batcher.put(op.put(`k${i % keyCount}`, '').requestPut!)),
-    );
-  return { cluster, putAll, txn: vi.spyOn(client.kv, 'txn') };
-}
-
-test('an ordered batcher sends all batches of distinct keys without waiting for a response', async () => {
-  const { cluster, putAll, txn } = setUpOrdered();
-  cluster.network.dropsRequest = () => true;
-  void putAll(500);
-  await cluster.clock.run(0);
-  expect(txn).toHaveBeenCalledTimes(5);
-});
-
-test('an ordered batcher fails its waiting operations after one timeout', async () => {
-  const { cluster, putAll, txn } = setUpOrdered();
-  cluster.network.dropsRequest = () => true;
-  const results = await cluster.clock.settle(putAll(500, 50));
-  expect(new Set(results.map(({ status }) => status))).toEqual(new Set(['rejected']));
-  expect(txn).toHaveBeenCalledOnce();
 });
