@@ -1,6 +1,17 @@
 /** Tests what the built package loads, and when. See docs/internals/loading.md. */
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  linkSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -271,6 +282,44 @@ test('a CommonJS bundle finds lmdb and koffi on NODE_PATH', async () => {
   await build({ input, platform: 'node', external: ['koffi', 'lmdb'], output, logLevel: 'silent' });
   const env = { ...process.env, NODE_PATH: join(root, 'node_modules') };
   expect((await promisify(execFile)(process.execPath, [file], { cwd: directory, env })).stdout).toBe('closed\n');
+});
+
+test("a store and the application's own lmdb both read correctly if their binaries are hard links", async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const lmdb = join(root, 'node_modules', 'lmdb');
+  let binary: string | undefined;
+  for (const project of ['ours', 'theirs']) {
+    const copy = join(directory, project, 'node_modules', 'lmdb');
+    cpSync(lmdb, copy, { recursive: true, filter: (path) => !/lmdb.(?:dependencies|src|build)$/.test(path) });
+    mkdirSync(join(copy, 'build', 'Release'), { recursive: true });
+    const path = join(copy, 'build', 'Release', 'lmdb.node');
+    if (binary === undefined) cpSync(createRequire(`${lmdb}/`)('node-gyp-build-optional-packages').path(lmdb), path);
+    else linkSync(binary, path);
+    binary = path;
+  }
+  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+  for (const name of ['dist', 'package.json'])
+    cpSync(join(root, name), join(directory, 'ours', name), { recursive: true });
+  const program = `import { open } from './ours/dist/quorate.js';
+    const isFirst = process.argv[1] === 'first';
+    const openOwn = async () => (await import('./theirs/node_modules/lmdb/node-index.js')).open('own-' + isFirst);
+    const openStore = () => open({ dataDir: 'data-' + isFirst });
+    let own = isFirst ? await openOwn() : undefined;
+    const values = ['small', 'large'.repeat(50_000)];
+    const writer = await openStore();
+    await writer.text.putAll(values.map((value, i) => [String(i), value]));
+    await writer.close();
+    own ??= await openOwn();
+    await Promise.all(values.map((value, i) => own.put(i, value)));
+    const db = await openStore();
+    for (const [i, value] of values.entries()) console.log((await db.text.get(String(i))) === value, own.get(i) === value);
+    await Promise.all([db.close(), own.close()]);`;
+  for (const order of ['first', 'last']) {
+    const args = ['--input-type=module', '-e', program, order];
+    const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: directory });
+    expect(stdout, `the application's lmdb loads ${order}`).toBe('true true\ntrue true\n');
+  }
 });
 
 test('the dashboard recovers from a failed load', async () => {

@@ -168,6 +168,17 @@ describe('files', () => {
     }
   });
 
+  test('hold values uncompressed, even those that start like a compressed one', async () => {
+    const value = Buffer.alloc(100_000, 0xff);
+    const backend = await makeFactory().open('db');
+    backend.put(buckets.key, 'k', value);
+    await backend.close();
+    expect(readFileSync(join(directory, 'db')).includes(value)).toBe(true);
+    const reopened = await makeFactory().open('db');
+    expect(reopened.get(buckets.key, 'k')?.equals(value)).toBe(true);
+    await reopened.close();
+  });
+
   test("stay valid after being written with lmdb's default options", async () => {
     await fill(makeFactory());
     for (const options of [{}, { overlappingSync: false }]) {

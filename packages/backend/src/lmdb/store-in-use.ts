@@ -11,6 +11,7 @@ import { attempt, fileExists, lockSuffix } from './store-files.ts';
 /** Declares an export that is missing from lmdb's types. */
 declare module 'lmdb' {
   const nativeAddon: {
+    readonly Compression: new (options: object) => object;
     readonly Env: new () => {
       open(options: Readonly<Record<string, unknown>>, flags: number, libraryFlags: number): void;
       close(): void;
