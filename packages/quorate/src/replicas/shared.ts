@@ -7,7 +7,7 @@ import { type DurableOptions, memberConfigOf } from '../options.ts';
 import { DirectoryOwner } from './directory-owner.ts';
 import type { ReplicaContext } from './platform.ts';
 import { type ReplicaPlan, rememberedPartOf } from './remembered-tuning.ts';
-import type { Settings } from './shared-protocol.ts';
+import { impliedSettings, type Settings } from './shared-protocol.ts';
 import { SharedReplica } from './shared-replica.ts';
 
 /** A process that differs in these could not run the member, or would lock the others out. */
@@ -41,9 +41,10 @@ export function startOwner(
   context: ReplicaContext,
 ): Promise<Replica> {
   const { platform, storage, logs, broken, isLeaving = false } = context;
+  const inEffect = Object.entries({ ...settings, ...settingsIn('tuning.', rememberedPartOf(options.tuning ?? {})) });
   return DirectoryOwner.start({
     clock: platform.clock,
-    settings: { ...settings, ...settingsIn('tuning.', rememberedPartOf(options.tuning ?? {})) },
+    settings: Object.fromEntries(inEffect.filter(([name, value]) => value !== impliedSettings[name])),
     rememberedSettings: rememberedNames.map((name) => `tuning.${name}`),
     broken,
     isLeaving,
