@@ -1,7 +1,7 @@
 /** The dashboard's entry point. Renders the navigation and the view that the URL selects. */
 import { render, type VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { followLogouts, logOut, onUserLeft } from './api/session.ts';
+import { followLogouts, logOut } from './api/session.ts';
 import { Dialogs } from './components/action.tsx';
 import { useLive, useSession } from './components/hooks.ts';
 import { hasUnsavedInput } from './components/kept.ts';
@@ -11,7 +11,7 @@ import { Text } from './components/text.tsx';
 import { findingsOf } from './live/findings.ts';
 import { memberStatuses } from './live/members.ts';
 import { type Live, startPolling } from './live/poll.ts';
-import { forgetUrls, lastUrl, type Query, urlOf, useRoute } from './route.ts';
+import { keepUrlsPrivate, lastUrl, type Query, urlOf, useRoute } from './route.ts';
 import { clock, counted } from './text/format.ts';
 import { ClusterView } from './views/cluster.tsx';
 import { KeysView } from './views/keys.tsx';
@@ -176,7 +176,7 @@ function Outage({ live: { outage, latest } }: { readonly live: Live }): VNode {
 addEventListener('beforeunload', (event) => {
   if (hasUnsavedInput()) event.preventDefault();
 });
-onUserLeft(forgetUrls);
+keepUrlsPrivate();
 followLogouts();
 startPolling();
 render(<App />, document.body);

@@ -1,5 +1,6 @@
 /** Hash-based routing, as in `#/keys?prefix=app/`. Query values are byte strings, like keys. */
 import { useLayoutEffect, useState } from 'preact/hooks';
+import { onSession, onUserLeft, session } from './api/session.ts';
 import { type ByteString, percentDecode, percentEncode } from './text/bytes.ts';
 
 export type Query = Readonly<Record<string, ByteString | undefined>>;
@@ -42,10 +43,29 @@ export function lastUrl(view: string): string {
   return matchMedia('(max-width: 999px)').matches ? urlOf(view, { ...routeOf(url).query, key: undefined }) : url;
 }
 
-/** Removes what the URLs say about the user's work, such as key names. */
-export function forgetUrls(): void {
-  lastUrls.clear();
-  location.replace(urlOf(routeOf(location.hash).view));
+/**
+ * Keeps what URLs say about a user's work, such as key names, from the next user. A page cannot
+ * delete history entries, so each one names its user, and loses its query when another reaches it.
+ * Call this before the first render, so that it sees each navigation before the views do.
+ */
+export function keepUrlsPrivate(): void {
+  onUserLeft(() => {
+    lastUrls.clear();
+    history.replaceState(null, '', viewUrl());
+  });
+  onSession(claimUrl);
+  for (const type of ['popstate', 'hashchange', 'pageshow']) addEventListener(type, claimUrl);
+  claimUrl();
+}
+
+function claimUrl(): void {
+  const owner: unknown = history.state;
+  const { user = null } = session();
+  if (owner !== user) history.replaceState(user, '', owner === null ? undefined : viewUrl());
+}
+
+function viewUrl(): string {
+  return urlOf(routeOf(location.hash).view);
 }
 
 function readRoute(): Route {

@@ -182,7 +182,7 @@ test('does not pause a queue that does not exist', needsChromium, async () => {
     await route.continue();
   });
   await confirm(page.getByRole('main'), 'Pause');
-  await page.getByText('Failed: the queue does not exist.').waitFor();
+  await page.getByText('Rejected: the queue does not exist.').waitFor();
   expect((await client.kv.get('queue/mails', { prefix: true })).count).toBe(0);
 });
 

@@ -191,7 +191,7 @@ test('restores the exact bytes of a version, unless the key has changed', needsC
   // The dialog must compare with the version that the user saw, although the history has moved on.
   await page.locator('.history > li').nth(4).waitFor();
   await press(dialog, 'Restore');
-  await dialog.getByText('Failed: the key was modified by another client').waitFor();
+  await dialog.getByText('Rejected: the key was modified by another client').waitFor();
   await press(dialog, 'Cancel');
   await restoreOldest();
   await press(dialog, 'Restore');
@@ -264,19 +264,19 @@ test('does not continue a watch or a history in a store that was wiped', needsCh
   await press(page, 'History');
   await page.getByText('added: old store').waitFor();
 
-  // The watch sees the revision go back, but the history reaches the new store only after it has caught up.
-  await page.route('**/v3/watch', (route) => route.abort());
+  // Both pages reach the new store only after it has passed their revision.
+  for (const tab of [page, watch]) await tab.route('**/v3/watch', (route) => route.abort());
   await member.kill('SIGKILL');
   rmSync(member.options.directory, { recursive: true });
   member.start();
   await member.healthy();
-  const warning = watch.getByText(/The watch stopped: the cluster is back at revision 1, so it was wiped/);
-  await warning.waitFor();
   const fresh = new Client({ endpoints: cluster.endpoints });
   onTestFinished(() => fresh.close());
   await fresh.text.put('wiped', 'new store');
   await Promise.all(Array.from({ length: revision }, () => fresh.kv.put('other', '')));
-  await page.unrouteAll();
+  for (const tab of [page, watch]) await tab.unrouteAll();
+  const warning = watch.getByText('The watch stopped: the store was wiped or restored.');
+  await warning.waitFor();
   await dashboard.skipToNextPoll();
   await page.locator('.history').getByText('new store').waitFor();
   expect([await page.locator('.history > li').count(), await warning.count()]).toEqual([1, 1]);

@@ -104,7 +104,7 @@ test('keeps an edit whose key is modified and then deleted', needsChromium, asyn
   await press(conflict, 'Keep my text');
   await client.kv.delete('contested');
   await press(page, 'Save');
-  await page.getByText('Not saved: the key was deleted by another client').waitFor();
+  await page.getByText('Rejected: the key was deleted by another client').waitFor();
   await conflict.getByText('The key was deleted during your edit').waitFor();
   await press(conflict, 'Keep my text');
   await press(page, 'Save');
@@ -187,7 +187,7 @@ test('keeps an edit and a dialog through the end of a login, and says what faile
     },
   );
   await press(page, 'Save');
-  await page.getByRole('alert').getByText('Edit value. Not saved: you are no longer logged in.').waitFor();
+  await page.getByRole('alert').getByText('Edit value. Rejected: you are no longer logged in.').waitFor();
   await page.getByText('Your login has expired').waitFor();
   expect(await page.locator('body').innerText()).not.toContain('alice/plan');
   await dashboard.logIn('alice', 'alice');
@@ -211,12 +211,18 @@ test("shows the next user nothing of the previous one's work", needsChromium, as
   await root.text.put('alice/secret', 'old');
   const dashboard = await openAs('alice', url, 'keys?prefix=alice/&key=alice/secret');
   const { page } = dashboard;
+  await dashboard.go('keys?key=alice/secret');
   await edit(page, 'draft');
   await root.auth.userChangePassword('alice', 'alice');
   await dashboard.skipToNextPoll();
   await dashboard.logIn('bob', 'bob');
   await page.getByText('bob cannot read all of these keys').waitFor();
   expect(page.url() + (await page.content())).not.toContain('secret');
+  await page.evaluate(`new Promise((resolve) => {
+    addEventListener('hashchange', () => setTimeout(resolve));
+    history.back();
+  })`);
+  expect(await page.evaluate('location.href + document.body.innerHTML')).not.toContain('secret');
 
   await dashboard.visit('Watch');
   await press(page, 'Watch');
@@ -240,6 +246,21 @@ test("does not tell the next user the outcome of the previous one's action", nee
   expect([await response.finished(), response.ok()]).toEqual([null, true]);
   await dashboard.visit('Watch');
   expect(await page.content()).not.toContain('layoffs');
+});
+
+test('drops the work of a cached page whose user has logged out in a later page', needsChromium, async () => {
+  const { url, root } = await withUsers();
+  await root.text.put('alice/cached', 'old');
+  const dashboard = await openAs('alice', url, 'keys?key=alice/cached');
+  const { page } = dashboard;
+  await edit(page, 'draft');
+  // Playwright disables the back/forward cache.
+  await page.evaluate(`dispatchEvent(new Event('pagehide'));
+    sessionStorage.clear();
+    dispatchEvent(new Event('pageshow'));`);
+  await dashboard.logIn('bob', 'bob');
+  await page.getByText('bob cannot read all of these keys').waitFor();
+  expect(page.url() + (await page.content())).not.toContain('alice/cached');
 });
 
 test('ends the login of a duplicated tab at a logout', needsChromium, async () => {
@@ -267,7 +288,7 @@ test('explains rejections in plain words, and does not deny a resent change', ne
   const dialog = page.getByRole('dialog');
   await press(page.getByRole('row', { name: /^root root/ }), 'Delete user…');
   await press(dialog, 'Delete user');
-  await dialog.getByText('Failed: the root user and its root role must stay').waitFor();
+  await dialog.getByText('Rejected: the root user and its root role must stay').waitFor();
   await press(dialog, 'Cancel');
 
   await press(page, 'Add user…');

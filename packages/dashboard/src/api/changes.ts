@@ -6,7 +6,16 @@ import { cancellationError, stream } from './gateway.ts';
 import { numberOf, type WatchEvent, type WatchResponse } from './messages.ts';
 import { session } from './session.ts';
 
+/** Identifies the store that has responded. A restore changes the cluster ID, but a wipe may change only the incarnation. */
+export interface Source {
+  readonly clusterId: string;
+  readonly memberId: string;
+  /** Identifies the member's data directory. Undefined if the member does not report it. */
+  readonly incarnation: string | undefined;
+}
+
 export interface Batch {
+  readonly source: Source;
   readonly events: readonly WatchEvent[];
   /** All changes up to this revision have been delivered. A member that lags can report less than was asked for. */
   readonly revision: number;
@@ -30,10 +39,16 @@ export async function* changesAfter(
   const create = { ...range, start_revision: after === undefined ? 0 : after + 1 };
   const requests = [{ create_request: create }, { progress_request: {} }];
   let target = 0;
-  for await (const response of stream<WatchResponse>('watch', requests, { signal, silenceSeconds })) {
+  let incarnation: string | undefined;
+  const onHeaders = (headers: Headers): void => {
+    incarnation = headers.get('Quorate-Incarnation') ?? undefined;
+  };
+  let source: Source | undefined;
+  for await (const response of stream<WatchResponse>('watch', requests, { signal, silenceSeconds, onHeaders })) {
     const { header, created, canceled, cancel_reason, compact_revision, events = [] } = response;
+    source ??= { clusterId: header.cluster_id ?? '0', memberId: header.member_id ?? '0', incarnation };
     if (compact_revision !== undefined) {
-      yield { events: [], revision: numberOf(compact_revision) - 1, isCompacted: true };
+      yield { source, events: [], revision: numberOf(compact_revision) - 1, isCompacted: true };
       return;
     }
     if (canceled) throw cancellationError(cancel_reason ?? 'the member canceled the watch', token);
@@ -41,7 +56,7 @@ export async function* changesAfter(
     const revision = numberOf(events.at(-1)?.kv.mod_revision ?? header.revision);
     if (created) target = revision;
     if (created && after !== undefined && after < target) continue;
-    yield { events, revision, isCompacted: false };
+    yield { source, events, revision, isCompacted: false };
     if (revision >= target) return;
   }
   throw new Error('the member closed the connection');

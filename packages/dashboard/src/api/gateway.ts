@@ -4,7 +4,7 @@
  */
 import { explanationOf, loginErrors } from './member-errors.ts';
 import type { RangeResponse } from './messages.ts';
-import { session, tokenRejected } from './session.ts';
+import { session, tokenRejected, untilUserLeaves } from './session.ts';
 
 /** A failed call, with a message for the user. */
 export class GatewayError extends Error {
@@ -40,6 +40,8 @@ export interface StreamOptions {
   readonly signal?: AbortSignal | undefined;
   /** The request fails if no data arrives for this long. Its total duration has no limit. */
   readonly silenceSeconds: number;
+  /** Receives the HTTP headers before the first response. */
+  readonly onHeaders?: (headers: Headers) => void;
 }
 
 /** A call waits this much longer than its server-side timeout, so that the member's own error can arrive. */
@@ -50,15 +52,20 @@ const permissionDenied = 7;
 const failedPrecondition = 9;
 const unauthenticated = 16;
 
-/** Calls the unary method at `/v3/<path>`. Rejects with GatewayError. */
+/**
+ * Calls the unary method at `/v3/<path>`. Rejects with GatewayError. It also rejects if the user has
+ * left in the meantime, because the caller's next step would be sent with the next user's token.
+ */
 export async function call<Result>(path: string, request: object = {}, options: CallOptions = {}): Promise<Result> {
   const { token } = session();
+  const userLeft = untilUserLeaves();
   const { seconds = 10 } = options;
   const limits = { seconds, silenceSeconds: seconds + graceSeconds };
   const { response, lines } = await send(path, JSON.stringify(request), { ...options, ...limits });
   const body: unknown = await textOf(lines)
     .then(JSON.parse)
     .catch(() => undefined);
+  if (userLeft.aborted) throw new GatewayError('the user has logged out', unavailable);
   if (response.ok && typeof body === 'object' && body !== null) return body as Result;
   if (isMemberError(body)) throw callError(body.message, body.code, token);
   throw invalidResponse(response);
@@ -77,6 +84,7 @@ export async function* stream<Result>(
 ): AsyncGenerator<Result> {
   const { token } = session();
   const { response, lines } = await send(path, requests.map((request) => JSON.stringify(request)).join('\n'), options);
+  options.onHeaders?.(response.headers);
   try {
     for await (const line of lines) {
       const body = JSON.parse(line) as { result?: Result; error?: { message: string; code: number } };

@@ -9,8 +9,9 @@ export const loginErrors: ReadonlyMap<string, string> = new Map([
   ['user name is empty', 'you are not logged in'],
 ]);
 
-/** Rejections that a request also gets if an earlier copy of it has been applied. */
-export const repeatErrors: ReadonlyMap<string, string> = new Map([
+const timedOut = 'the cluster did not respond in time';
+
+const otherErrors: ReadonlyMap<string, string> = new Map([
   ['user name already exists', 'a user with this name already exists'],
   ['user name not found', 'the user does not exist'],
   ['role name already exists', 'a role with this name already exists'],
@@ -25,11 +26,6 @@ export const repeatErrors: ReadonlyMap<string, string> = new Map([
   ['can only promote a learner member', 'the member already votes'],
   ['not leader', 'this member is not the leader'],
   ['mvcc: required revision has been compacted', 'the history at that revision has been compacted'],
-]);
-
-const timedOut = 'the cluster did not respond in time';
-
-const otherErrors: ReadonlyMap<string, string> = new Map([
   ['mvcc: required revision is a future revision', 'this member has not reached that revision'],
   ['mvcc: database space exceeded', 'the store is full; the Cluster view shows how to free space'],
   ['request is too large', 'the request is larger than --max-request-bytes allows'],
@@ -50,5 +46,5 @@ const otherErrors: ReadonlyMap<string, string> = new Map([
 
 /** Returns a clause for the user. A message that needs no explanation stays as it is. */
 export function explanationOf(reason: string): string {
-  return loginErrors.get(reason) ?? repeatErrors.get(reason) ?? otherErrors.get(reason) ?? reason;
+  return loginErrors.get(reason) ?? otherErrors.get(reason) ?? reason;
 }

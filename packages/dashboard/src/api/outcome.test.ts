@@ -6,6 +6,7 @@ import { standbyGroups } from '../keys/standby.ts';
 import { deleteKey, writeKey } from '../keys/version.ts';
 import { call } from './gateway.ts';
 import { type Failure, failureOf } from './outcome.ts';
+import { loggedIn } from './session.ts';
 
 type Respond = (request: Record<string, unknown>) => Response | Promise<Response>;
 
@@ -73,9 +74,12 @@ test.each<[string, Respond]>([
   ],
   ['the key was modified by another client', conflictWith('other')],
   ['the key was deleted by another client', conflictWith(undefined)],
-])('reports "%s" as a rejection', async (reason, respond) => {
+])('allows for an earlier copy of a request that is rejected with "%s"', async (reason, respond) => {
   serve(respond);
-  expect(await failure(writeKey('k', 'v', 3))).toEqual({ isRejected: true, text: `Failed: ${reason}.` });
+  expect(await failure(writeKey('k', 'v', 3))).toEqual({
+    isRejected: false,
+    text: `Rejected: ${reason}. If the browser or a proxy resent the request, its first copy may have been applied.`,
+  });
 });
 
 test('does not deny a change that may have conflicted with itself', async () => {
@@ -90,7 +94,7 @@ test('does not deny a change whose resent copy the member rejects', async () => 
     () => Response.json({ header }),
   );
   const job = { id: 'a', modRevision: 5 } as JobRecord;
-  const open = { isRejected: false, text: expect.stringMatching(/^Rejected: .*may have been applied and then resent/) };
+  const open = { isRejected: false, text: expect.stringMatching(/^Rejected: .*first copy may have been applied/) };
   expect([await failure(call('lease/revoke')), await failure(removeDeadJob(queue, job))]).toEqual([open, open]);
 });
 
@@ -99,7 +103,7 @@ test('a rejected retry does not settle an earlier attempt', async () => {
   const first = await failure(call('kv/put'));
   expect(await failure(call('kv/put'), await failure(call('kv/put'), first))).toEqual({
     isRejected: false,
-    text: 'This attempt had no effect: permission denied. An earlier attempt may have been applied. Check before you try again.',
+    text: 'Rejected: permission denied. An earlier attempt may have been applied. Check before you try again.',
   });
 });
 
@@ -113,7 +117,7 @@ test('a timeout before the first change is a rejection', async () => {
 });
 
 test.each<[RegExp, Respond[]]>([
-  [/^Failed: permission denied/, [deadJobs(['a', 'b']), denial, denial]],
+  [/^Rejected: permission denied/, [deadJobs(['a', 'b']), denial, denial]],
   [/^Not confirmed: the cluster did not respond/, [deadJobs(['a', 'b']), denial, timeout]],
   [/^Incomplete: retried 1 job, .*denied\. The rest was rejected/, [deadJobs(['a', 'b']), denial, success]],
   [/^Incomplete: retried 1 job, .*More changes may have/, [deadJobs(['a', 'b']), timeout, success]],
@@ -121,6 +125,20 @@ test.each<[RegExp, Respond[]]>([
 ])('retrying all dead jobs accounts for every step: %s', async (text, responders) => {
   serve(...responders);
   expect((await failure(retryDeadJobs(queue, () => {}))).text).toMatch(text);
+});
+
+test('sends no further step of an action once another user has logged in', async () => {
+  const items = new Map<string, string>();
+  const [getItem, setItem, removeItem] = [items.get, items.set, items.delete].map((method) => method.bind(items));
+  for (const name of ['sessionStorage', 'localStorage']) vi.stubGlobal(name, { getItem, setItem, removeItem });
+  loggedIn('alice', 'token of alice');
+  const retry = vi.fn(success);
+  serve((request) => {
+    loggedIn('bob', 'token of bob');
+    return deadJobs(['a'])(request);
+  }, retry);
+  await expect(retryDeadJobs(queue, () => {})).rejects.toThrow('the user has logged out');
+  expect(retry).not.toHaveBeenCalled();
 });
 
 test('standby groups do not load without a quorum', async () => {

@@ -1,15 +1,14 @@
 /**
- * Decides what a failed action may tell the user. An action counts as rejected only with proof that
- * it changed nothing. Every other error leaves its outcome unknown, including errors of the page itself.
+ * Decides what a failed action may tell the user. An action certainly changed nothing only if it sent
+ * no change. A member's rejection speaks for just one copy of a request, and any other error for none.
  */
 import { GatewayError } from './gateway.ts';
-import { repeatErrors } from './member-errors.ts';
 
-/** The error of an action that changed nothing, such as one with invalid input. */
+/** The error of an action that sent no change, such as one with invalid input. */
 export class RejectedError extends Error {}
 
-/** A rejection because of a state that an earlier copy of the same request can have caused. */
-export class ConflictError extends RejectedError {}
+/** The error of a change that was sent, but whose condition did not hold. */
+export class ConflictError extends Error {}
 
 /** The error of an action whose result is already in place, possibly because of an earlier copy of its request. */
 export class AlreadyDoneError extends Error {}
@@ -47,13 +46,15 @@ const rejectionCodes: ReadonlySet<number> = new Set(
 const unhealthyText = 'unhealthy cluster';
 
 const advice = 'Check before you try again.';
+/** Browsers and proxies resend a request whose connection broke, without telling the page. */
+const resendNote = 'If the browser or a proxy resent the request, its first copy may have been applied.';
 
 export function failureOf(error: unknown, { label, previous }: FailureContext): Failure {
   const reason = messageOf(error);
   if (error instanceof AlreadyDoneError) return { isRejected: false, text: `Nothing left to do: ${reason}.` };
   if (error instanceof IncompleteError) {
     const rest = isRejection(error.cause)
-      ? 'The rest was rejected.'
+      ? `The rest was rejected. ${resendNote}`
       : `More changes may have been applied, or may still be. ${advice}`;
     return { isRejected: false, text: `Incomplete: ${reason}. ${rest}` };
   }
@@ -62,14 +63,9 @@ export function failureOf(error: unknown, { label, previous }: FailureContext): 
     return { isRejected: false, text };
   }
   if (previous?.isRejected === false) {
-    const text = `This attempt had no effect: ${reason}. An earlier attempt may have been applied. ${advice}`;
-    return { isRejected: false, text };
+    return { isRejected: false, text: `Rejected: ${reason}. An earlier attempt may have been applied. ${advice}` };
   }
-  // Browsers and proxies resend a request whose connection broke, without telling the page.
-  if (error instanceof ConflictError || (error instanceof GatewayError && repeatErrors.has(error.reason))) {
-    const text = `Rejected: ${reason}. If that is new, this request may have been applied and then resent.`;
-    return { isRejected: false, text };
-  }
+  if (!(error instanceof RejectedError)) return { isRejected: false, text: `Rejected: ${reason}. ${resendNote}` };
   return { isRejected: true, text: `${label}: ${reason}.` };
 }
 
@@ -94,7 +90,7 @@ export function errorOfSteps(errors: readonly unknown[], done: string | undefine
 class IncompleteError extends Error {}
 
 function isRejection(error: unknown): boolean {
-  if (error instanceof RejectedError) return true;
+  if (error instanceof RejectedError || error instanceof ConflictError) return true;
   return error instanceof GatewayError && (rejectionCodes.has(error.code) || error.reason === unhealthyText);
 }
 

@@ -61,7 +61,19 @@ export function logOut(): void {
 /** Ends this tab's login whenever any tab logs out, or if one already has. */
 export function followLogouts(): void {
   addEventListener('storage', checkLogout);
-  addEventListener('pageshow', checkLogout);
+  let userAtHide: string | undefined;
+  addEventListener('pagehide', () => {
+    userAtHide = session().user;
+  });
+  addEventListener('pageshow', () => {
+    // The back/forward cache restores this page even if a later page of the tab has changed the user.
+    if (userAtHide !== undefined && userAtHide !== session().user) {
+      forgetWork();
+      isLoginRequired = session().token === undefined;
+      notify();
+    }
+    checkLogout();
+  });
   checkLogout();
 }
 
@@ -94,6 +106,10 @@ function logoutMarker(): string {
 
 function leave(): void {
   for (const name of [tokenName, userName, markerName]) sessionStorage.removeItem(name);
+  forgetWork();
+}
+
+function forgetWork(): void {
   failure = undefined;
   presence.abort();
   presence = new AbortController();

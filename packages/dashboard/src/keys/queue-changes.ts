@@ -2,7 +2,7 @@
 import { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '@quorate/recipes/browser';
 import { call, GatewayError, rangeReader } from '../api/gateway.ts';
 import { numberOf, type TxnResponse } from '../api/messages.ts';
-import { AlreadyDoneError, beforeAnyChange, ConflictError, errorOfSteps, RejectedError } from '../api/outcome.ts';
+import { AlreadyDoneError, beforeAnyChange, ConflictError, errorOfSteps } from '../api/outcome.ts';
 import { fromBase64, fromText, toBase64 } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
 import { type JobRecord, jobPageSize, type ListedJob, type QueueLocation, recordOf } from './queues.ts';
@@ -16,7 +16,7 @@ export async function pauseQueue(queue: QueueLocation): Promise<void> {
     compare: [{ ...queue.under(queue.keys.prefix), target: 'VERSION', version: 0 }],
     failure: [{ request_put: { key: queue.encode(queue.keys.paused) } }],
   });
-  if (isEmpty) throw new RejectedError('the queue does not exist');
+  if (isEmpty) throw new ConflictError('the queue does not exist');
 }
 
 export async function resumeQueue(queue: QueueLocation): Promise<void> {

@@ -35,7 +35,7 @@ export async function removeSchedule(queue: QueueLocation): Promise<void> {
     compare: inUsePrefixes(queue.keys).map((prefix) => ({ ...queue.under(prefix), target: 'VERSION', version: 0 })),
     success: [{ request_delete_range: queue.under(queue.keys.prefix) }],
   });
-  if (!succeeded) throw new RejectedError('a process still declares the schedule or executes a run');
+  if (!succeeded) throw new ConflictError('a process still declares the schedule or executes a run');
   if (numberOf(responses?.[0]?.response_delete_range?.deleted) === 0)
     throw new AlreadyDoneError('the schedule does not exist');
 }

@@ -1,10 +1,12 @@
 import { expect, test } from 'vitest';
 import type { Batch } from '../api/changes.ts';
-import { emptyRecord, withBatch } from './watch-record.ts';
+import { emptyRecord, isOtherStore, withBatch } from './watch-record.ts';
+
+const source = { clusterId: '1', memberId: '2', incarnation: 'a' };
 
 function batchOf(revision: number, values: readonly string[]): Batch {
   const events = values.map((value) => ({ kv: { key: 'aw==', value: btoa(value), mod_revision: String(revision) } }));
-  return { events, revision, isCompacted: false };
+  return { source, events, revision, isCompacted: false };
 }
 
 test('keeps the latest events, and counts all of them', () => {
@@ -27,7 +29,21 @@ test('does not move back for a member that lags', () => {
 });
 
 test('merges the oldest gaps instead of forgetting them', () => {
-  const batches = Array.from({ length: 12 }, (_, i) => ({ events: [], revision: 20 + 10 * i, isCompacted: true }));
+  const batches = Array.from({ length: 12 }, (_, i) => ({ ...batchOf(20 + 10 * i, []), isCompacted: true }));
   const { gaps } = batches.reduce(withBatch, withBatch(emptyRecord, batchOf(10, [])));
   expect([gaps.length, gaps[0], gaps.at(-1)]).toEqual([10, { first: 11, last: 40 }, { first: 121, last: 130 }]);
+});
+
+test.each([
+  ['the same member', {}, false],
+  ['another member of the cluster', { memberId: '4', incarnation: 'c' }, false],
+  ['a member that no longer reports its incarnation', { incarnation: undefined }, false],
+  ['a restored cluster', { clusterId: '9', memberId: '8' }, true],
+  ['a wiped member', { incarnation: 'c' }, true],
+])('tells whether %s is another store', (_, change, expected) => {
+  const batches = [source, { ...source, memberId: '3', incarnation: 'b' }].map((source) => ({
+    ...batchOf(5, []),
+    source,
+  }));
+  expect(isOtherStore(batches.reduce(withBatch, emptyRecord), { ...source, ...change })).toBe(expected);
 });

@@ -1,5 +1,5 @@
 /** The record of a watch: every event under a prefix since it started, or a note of what is missing. */
-import type { Batch } from '../api/changes.ts';
+import type { Batch, Source } from '../api/changes.ts';
 import { numberOf, type WatchEvent } from '../api/messages.ts';
 import { type ByteString, fromBase64 } from '../text/bytes.ts';
 
@@ -26,16 +26,35 @@ export interface WatchRecord {
   readonly events: readonly RecordedEvent[];
   readonly total: number;
   readonly gaps: readonly Gap[];
+  /** One for each member that has responded. Behind a load balancer, there can be several. */
+  readonly sources: readonly Source[];
 }
 
-export const emptyRecord: WatchRecord = { revision: undefined, events: [], total: 0, gaps: [] };
+export const emptyRecord: WatchRecord = { revision: undefined, events: [], total: 0, gaps: [], sources: [] };
 export const previewBytes = 120;
 /** Older events are dropped. */
 const eventsMax = 10_000;
 /** Older gaps are merged into one. */
 const gapsMax = 10;
 
-export function withBatch(record: WatchRecord, { events, revision, isCompacted }: Batch): WatchRecord {
+/** Checks whether `source` belongs to another cluster than the record, or is a known member with a new data directory. */
+export function isOtherStore({ sources }: WatchRecord, { clusterId, memberId, incarnation }: Source): boolean {
+  if (sources.some((known) => known.clusterId !== clusterId)) return true;
+  const before = sources.find((known) => known.memberId === memberId)?.incarnation;
+  return before !== undefined && incarnation !== undefined && before !== incarnation;
+}
+
+export function withBatch(record: WatchRecord, batch: Batch): WatchRecord {
+  return withChanges(withSource(record, batch.source), batch);
+}
+
+function withSource(record: WatchRecord, source: Source): WatchRecord {
+  const known = record.sources.find(({ memberId }) => memberId === source.memberId);
+  if (known?.incarnation !== undefined) return record;
+  return { ...record, sources: [...record.sources.filter((other) => other !== known), source] };
+}
+
+function withChanges(record: WatchRecord, { events, revision, isCompacted }: Batch): WatchRecord {
   const before = record.revision ?? 0;
   if (revision <= before) return record;
   if (isCompacted) return { ...record, revision, gaps: withGap(record.gaps, { first: before + 1, last: revision }) };

@@ -7,9 +7,8 @@ import { isDenied, rangeReader } from '../api/gateway.ts';
 import { numberOf } from '../api/messages.ts';
 import { session } from '../api/session.ts';
 import { Kept } from '../components/kept.ts';
-import { emptyRecord, type WatchRecord, withBatch } from '../keys/watch-record.ts';
+import { emptyRecord, isOtherStore, type WatchRecord, withBatch } from '../keys/watch-record.ts';
 import { fromText, prefixRange } from '../text/bytes.ts';
-import { count } from '../text/format.ts';
 
 export interface WatchState {
   readonly prefix: string;
@@ -65,12 +64,11 @@ async function readRound(isRunning: () => boolean): Promise<void> {
   const range = prefixRange(fromText(prefix));
   try {
     for await (const batch of changesAfter(range, after)) {
-      const isReplaced = after !== undefined && batch.revision < after && (await clusterRevision(range.key)) < after;
+      const isReplaced =
+        isOtherStore(record, batch.source) ||
+        (after !== undefined && batch.revision < after && (await clusterRevision(range.key)) < after);
       if (!isRunning()) return;
-      if (isReplaced) {
-        const cause = 'so it was wiped or restored from an older backup. The events below are from before that';
-        return stopWatch(`the cluster is back at revision ${count(batch.revision)}, ${cause}`);
-      }
+      if (isReplaced) return stopWatch('the store was wiped or restored. The events below are from before that');
       changeWatch({ record: withBatch(watchState.value.record, batch), problem: undefined });
     }
   } catch (error) {
