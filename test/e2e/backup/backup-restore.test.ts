@@ -210,7 +210,8 @@ describe('a restore', () => {
     });
     for (const [flags, reason] of [
       ['--bump-time now', '--bump-time "now" is not a time'],
-      ['--bump-time 2999-01-01T00:00Z', 'must be the current time'],
+      [`--bump-time ${new Date(Date.now() + 3_600_000).toISOString()}`, 'more than 10 minutes ahead of'],
+      ['--bump-time 2000-01-01T00:00Z', 'more than a day behind'],
       ['--bump-time 2999-01-01T00:00Z --bump-revision 0', 'cannot be used together'],
     ] as const) {
       expect(await run(`restore x --data-dir y ${flags}`)).toMatchObject({
