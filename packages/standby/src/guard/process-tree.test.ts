@@ -9,6 +9,8 @@ import { ProcessTree } from './process-tree.ts';
 interface FakeProcess {
   readonly parent: number;
   readonly session: number;
+  /** Default: its session. */
+  readonly group?: number;
   readonly started?: number;
   readonly state?: string;
   readonly threadCount?: number;
@@ -16,7 +18,7 @@ interface FakeProcess {
   readonly isHidden?: boolean;
 }
 
-/** A Linux host with one process group per session. `signals` omits SIGCONT. */
+/** A Linux host. `signals` omits SIGCONT. */
 function hostWith(initial: Readonly<Record<number, FakeProcess>>) {
   const table = { ...initial };
   const signals: string[] = [];
@@ -26,11 +28,12 @@ function hostWith(initial: Readonly<Record<number, FakeProcess>>) {
     if (table[pid]!.isHidden) throw new Error('ENOENT');
     const children = Object.keys(table).filter((child) => table[Number(child)]!.parent === pid);
     if (path.endsWith('/children')) return children.join(' ');
-    const { parent, session, started = 1, state = 'S', threadCount = 1 } = table[pid]!;
-    return `${pid} (a) b) ${state} ${parent} ${session} ${session}${' 0'.repeat(13)} ${threadCount} 0 ${started} 0`;
+    const { parent, session, group = session, started = 1, state = 'S', threadCount = 1 } = table[pid]!;
+    return `${pid} (a) b) ${state} ${parent} ${group} ${session}${' 0'.repeat(13)} ${threadCount} 0 ${started} 0`;
   };
   const kill = (pid: number, name: string): void => {
-    if (pid < 0 && !Object.values(table).some(({ session }) => session === -pid)) throw new Error('ESRCH');
+    if (pid < 0 && !Object.values(table).some(({ session, group = session }) => group === -pid))
+      throw new Error('ESRCH');
     if (name !== 'SIGCONT') signals.push(`${name} ${pid}`);
   };
   const fs = { readdirSync: () => Object.keys(table), readFileSync };
@@ -70,6 +73,15 @@ test('signals the process group of a command that /proc hides, until it is empty
   table[11] = { parent: 1, session: 10, isHidden: true };
   tree.signal('SIGKILL');
   expect(signals).toEqual(['SIGTERM -10']);
+});
+
+test("does not signal a shell's pipeline that has reused the ID of the command's group", () => {
+  const { os, table, signals } = hostWith({ 10: { parent: 1, session: 10 } });
+  const tree = new ProcessTree(os, { pid: 10 });
+  delete table[10];
+  table[11] = { parent: 7, session: 7, group: 10 };
+  tree.signal('SIGTERM');
+  expect(signals).toEqual([]);
 });
 
 test.each([

@@ -107,9 +107,10 @@ export class ProcessTree implements Processes {
     const all = listProcesses(this.#os);
     const isKnown = ({ pid, started }: ProcessEntry): boolean => this.#known.get(pid) === started;
     // The kernel reuses the ID of a session only after that has become empty.
-    for (const { pid } of all.filter((entry) => !isKnown(entry))) {
+    for (const { pid, group, session = group } of all.filter((entry) => !isKnown(entry))) {
       this.#sessions.delete(pid);
-      if (pid === this.#group) this.#group = undefined;
+      // A group never changes its session, so one in another session has reused the ID.
+      if (pid === this.#group || (group === this.#group && session !== group)) this.#group = undefined;
     }
     const roots = all.filter((entry) => isKnown(entry) || this.#sessions.has(entry.session));
     const found = withDescendants(roots, all);
