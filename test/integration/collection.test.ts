@@ -414,6 +414,19 @@ describe('builds', () => {
     expect([await plain.get('0200'), await indexKeyCount(db)]).toEqual([{ email: '0@x', score: 7 }, 0]);
   });
 
+  test('let a transaction that began before a failed index was built again use it', async () => {
+    const { db, plain, declare } = await setUp(2);
+    await plain.put('twin', { email: '0@x' });
+    await expect(declare().ready()).rejects.toThrow(DuplicateError);
+    await plain.delete('twin');
+    const restarted = declare();
+    await atomically(db, async (tx) => {
+      await tx.get('other');
+      await restarted.in(tx).put('new', { email: 'free' });
+    });
+    expect(await restarted.find({ email: 'free' })).toEqual(['new', { email: 'free' }]);
+  });
+
   test('leave no key if the index is dropped during the build', async () => {
     const { db, plain } = await setUp(300);
     beforeBatch(db, 2, () => plain.dropIndex('team'));
