@@ -79,6 +79,14 @@ test('an enclosing base lists and watches the items of an inner one, but not the
   await outer.dispose();
 });
 
+test.for(['setItem', 'setItemRaw'] as const)('%s rejects text that UTF-8 would alter', async (method) => {
+  const storage = createStorage({ driver: quorateDriver(new TimedCluster().client()) });
+  const write: (key: string, value: string) => Promise<void> = storage[method];
+  await write('k', 'a😀');
+  await expect(write('k', 'a😀'.slice(0, 2))).rejects.toThrow('unpaired surrogate');
+  expect(await storage.getItem('k')).toBe('a😀');
+});
+
 test('reads of permanent and missing items take one request, and need no permission for deadlines', async () => {
   const db = new TimedCluster().client();
   const storage = createStorage({ driver: quorateDriver(db) });

@@ -6,7 +6,7 @@
 
 import { inspect } from 'node:util';
 import { ClosedError, EventType, type ValueSpace } from '@quorate/client';
-import { callListener, type OptionTable, parseOptions } from '@quorate/client/internal';
+import { callListener, type OptionTable, parseOptions, textCodec } from '@quorate/client/internal';
 import type { Driver, TransactionOptions, Unwatch, WatchCallback } from 'unstorage';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
@@ -70,7 +70,7 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
     hasItem: (key) => items.has(key),
     getItem: async (key) => (await items.get(key))?.toString() ?? null,
     getItemRaw: async (key) => (await items.get(key)) ?? null,
-    setItem: (key, value, item) => items.put(key, value, ttlOf(item)),
+    setItem: async (key, value, item) => items.put(key, textCodec.encode(value), ttlOf(item)),
     setItemRaw: async (key, value, item) => items.put(key, bytesOf(value), ttlOf(item)),
     removeItem: (key) => items.delete(key),
     getKeys: (base = '') => items.keys(base),
@@ -81,8 +81,8 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
 }
 
 /** Copies the bytes, because the caller may reuse them while a lease is granted. */
-function bytesOf(value: unknown): Uint8Array {
-  if (typeof value === 'string') return Buffer.from(value);
+function bytesOf(value: unknown): string | Uint8Array {
+  if (typeof value === 'string') return textCodec.encode(value);
   if (value instanceof ArrayBuffer) return new Uint8Array(value.slice(0));
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
   throw new TypeError(`a raw item must be bytes or text, not ${inspect(value)}`);
