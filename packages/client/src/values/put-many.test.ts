@@ -27,3 +27,20 @@ test('waits for the writes in flight before it rejects with the error of a gener
   await expect(putMany(entries(), put)).rejects.toThrow('bad row');
   expect(written).toEqual([1, 2, 3]);
 });
+
+test.for([
+  { kind: 'array', rounds: [['a1', 'b1', 'c1'], ['a2', 'b2'], ['a3']] },
+  { kind: 'generator', rounds: [['a1'], ['a2', 'b1'], ['b2', 'c1', 'a3']] },
+])('writes the entries of one id in turn, and delays others only in a generator: $kind', async ({ kind, rounds }) => {
+  const entries = ['a1', 'a2', 'b1', 'b2', 'c1', 'a3'];
+  const started: string[][] = [];
+  let round: Promise<unknown> | undefined;
+  const put = (entry: string): Promise<unknown> => {
+    if (round === undefined) started.push([]);
+    started.at(-1)!.push(entry);
+    round ??= new Promise(setImmediate).then(() => (round = undefined));
+    return round;
+  };
+  await putMany(kind === 'array' ? entries : entries.values(), put, (entry) => entry[0]!);
+  expect(started).toEqual(rounds);
+});
