@@ -288,7 +288,7 @@ export class Cache<Value = unknown> {
 
 /**
  * Returns the key as UTF-8 stores it, which is how watch events name it. Throws TypeError for keys
- * whose texts would collide. An object with a text of its own, such as a URL, is accepted.
+ * whose texts would collide. Accepts an object that overrides `toString`, such as a URL.
  */
 function keyText(key: unknown): string {
   if (typeof key === 'string') return wellFormed(key);
