@@ -351,15 +351,31 @@ test('calls stay balanced if every member is too busy for its probes', async () 
   expect(cluster.endpointsOf('Range')).toEqual([...all, ...all]);
 });
 
-test('the probes of an idle client send an expired token only once', async () => {
-  const cluster = await connected();
-  cluster.client.watch('k');
-  cluster.isTokenExpired = true;
-  await cluster.clock.run(60_000);
-  cluster.faults.set('a:1', 'leaderless');
-  await cluster.clock.run(60_000);
-  expect(cluster.endpointsOf('MemberList')).toEqual(all);
-  expect(cluster.endpointsOf('Watch')).toEqual(['a:1', 'b:1']);
+describe('a client whose token has expired', () => {
+  /** Its watch is on member a, behind a balancer that sends later connections to member b. */
+  async function idleWithExpiredToken(): Promise<FaultyCluster> {
+    const cluster = new FaultyCluster(['x:1'], { username: 'app', password: 'secret' });
+    cluster.balancers.set('x:1', () => (cluster.connections.length === 0 ? 'a:1' : 'b:1'));
+    cluster.validToken = 'first';
+    cluster.client.watch('k');
+    await cluster.clock.run(100);
+    cluster.validToken = 'second';
+    await cluster.clock.run(50_000);
+    return cluster;
+  }
+
+  test('sends it in only one probe', async () => {
+    const { requests } = await idleWithExpiredToken();
+    const probes = requests.filter(({ method }) => method === 'MemberList');
+    expect(probes.map(({ token }) => token)).toEqual(['first', undefined, undefined]);
+  });
+
+  test.each(['leaderless', 'oneWay'] as const)('moves its watch off a %s member', async (fault) => {
+    const cluster = await idleWithExpiredToken();
+    cluster.faults.set('a:1', fault);
+    await cluster.clock.run(25_000);
+    expect(cluster.endpointsOf('Watch')).toEqual(['a:1', 'b:1']);
+  });
 });
 
 test('fast calls cause no probes, and an idle client has no timer', async () => {

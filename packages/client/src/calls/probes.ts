@@ -11,7 +11,7 @@ import { isTimeout, kvCodeOf, RpcError } from '../common/errors.ts';
 import type { Attempt, Channel } from '../transport/channel.ts';
 import { lacksQuorum } from './call-retry.ts';
 import type { Flight } from './flights.ts';
-import type { Credentials } from './login.ts';
+import { anonymous, type Credentials } from './login.ts';
 
 /** A `leader` probe asks whether the member has a leader. A `read` probe also tests that it reaches it. */
 export type ProbeKind = 'leader' | 'read';
@@ -80,11 +80,12 @@ export class Probes {
     return outcome instanceof RpcError && outcome.status === Status.UNIMPLEMENTED ? 'serving' : 'unknown';
   }
 
+  /** Needs no valid credentials, because a member completes the read before it rejects the caller. */
   async read(credentials: Credentials): Promise<'serving' | 'stalled'> {
-    if (credentials === this.#rejectedCredentials) return 'serving';
     const request = MemberListRequest.encode({ linearizable: true });
-    const outcome = await this.#send(services.cluster.methods.memberList.path, request, credentials);
     // An idle client does not renew its token, and etcd logs a warning for each use of an expired one.
+    const metadata = credentials === this.#rejectedCredentials ? anonymous : credentials;
+    const outcome = await this.#send(services.cluster.methods.memberList.path, request, metadata);
     if (credentialCodes.includes(kvCodeOf(outcome))) this.#rejectedCredentials = credentials;
     return isTimeout(outcome) || lacksQuorum(outcome) ? 'stalled' : 'serving';
   }

@@ -1,6 +1,7 @@
 /** Members and connections with network faults, below the production channel and on a manual clock. */
 import { SeededRandom, type Timer } from '@quorate/base';
 import {
+  AuthenticateResponse,
   emptyBytes,
   HealthCheckResponse,
   kvErrors,
@@ -14,6 +15,7 @@ import {
   WatchResponse,
 } from '@quorate/proto';
 import type { CallEnd, CallListener, RpcCall, RpcStatus } from '@quorate/rpc/client';
+import type { UserOptions } from '../calls/login.ts';
 import { Client } from '../client.ts';
 import { type ChannelConnection, type ConnectionEvents, Http2Channel } from '../transport/http2-channel.ts';
 import { VirtualClock } from './virtual-clock.ts';
@@ -25,6 +27,13 @@ import { VirtualClock } from './virtual-clock.ts';
 export type MemberFault = 'leaderless' | 'oneWay' | 'silent' | 'vanished' | 'notServing';
 
 type CallOptions = Parameters<ChannelConnection['open']>[2];
+
+interface ReceivedRequest {
+  readonly endpoint: string;
+  readonly method: string;
+  readonly bytes: Buffer;
+  readonly token: string | undefined;
+}
 
 interface Dial {
   readonly client: Client;
@@ -45,11 +54,12 @@ export class FaultyCluster {
   readonly balancers: Map<string, (seeksMember: boolean) => string> = new Map();
   readonly connections: FaultyConnection[] = [];
   /** The requests that reached a member, in order. */
-  readonly requests: { readonly endpoint: string; readonly method: string; readonly bytes: Buffer }[] = [];
+  readonly requests: ReceivedRequest[] = [];
   hasSessions = true;
   /** False emulates a transport such as grpc-js, which cannot tell a slow connection from a silent one. */
   countsBytes = true;
-  isTokenExpired = false;
+  /** The only token that members accept, and that a login returns. Undefined disables authentication. */
+  validToken: string | undefined;
   /** Additional duration of each handshake. */
   handshakeMs = 0;
   /** Time that an endpoint spends on each handshake. It performs one at a time, even if the client has left. */
@@ -66,14 +76,15 @@ export class FaultyCluster {
   readonly #busyUntilMs = new Map<string, number>();
   #clients = 0;
 
-  constructor(endpoints: readonly string[]) {
+  constructor(endpoints: readonly string[], user?: UserOptions) {
     this.#endpoints = endpoints;
-    this.client = this.addClient();
+    this.client = this.addClient(user);
   }
 
-  addClient(): Client {
+  addClient(user?: UserOptions): Client {
     const { clock } = this;
     const client: Client = new Client({
+      ...user,
       endpoints: this.#endpoints,
       clock,
       random: new SeededRandom(++this.#clients),
@@ -185,6 +196,7 @@ export class FaultyConnection implements ChannelConnection {
     const { clock, requests, faults, hasSessions } = this.#cluster;
     const member = this.#cluster.balancesRequests ? this.#pickMember() : this.#endpoint;
     const method = path.slice(path.lastIndexOf('/') + 1);
+    const token = metadata?.['token'];
     const end = (status: RpcStatus, how: CallEnd = 'completed'): void => {
       deadline?.cancel();
       if (this.#calls.delete(end)) listener.onEnd(status, how);
@@ -192,25 +204,35 @@ export class FaultyConnection implements ChannelConnection {
     const expire = (): void => end({ code: Status.DEADLINE_EXCEEDED, message: '' }, 'aborted');
     const deadline = timeoutMs === undefined ? undefined : clock.after(timeoutMs, expire);
     const serve = (bytes: Buffer): void => {
+      const { validToken } = this.#cluster;
       const fault = method === 'MemberList' && this.#cluster.listsMembersLocally ? undefined : faults.get(member);
       if (!this.#calls.has(end) || (method === 'Lock' && this.#cluster.isLockBusy)) return;
       if (path === openSessionMethod.path && !hasSessions) end({ code: Status.UNIMPLEMENTED, message: 'unknown' });
       else if (fault === 'leaderless' && metadata?.['hasleader'] === 'true')
         end({ code: Status.UNAVAILABLE, message: kvErrors.noLeader.message });
-      else if (this.#cluster.isTokenExpired && needsLeader(method, bytes))
-        end({ code: Status.UNAUTHENTICATED, message: kvErrors.invalidAuthToken.message });
       else if (fault === 'silent' || (fault !== undefined && needsLeader(method, bytes)))
         clock.after(pollMs, () => serve(bytes));
-      else {
+      // Like a real member, it catches up with its leader before it rejects the caller.
+      else if (
+        validToken !== undefined &&
+        token !== validToken &&
+        method !== 'Authenticate' &&
+        needsLeader(method, bytes)
+      ) {
+        const { status, message } = token === undefined ? kvErrors.userEmpty : kvErrors.invalidAuthToken;
+        end({ code: status, message });
+      } else {
         this.#messagesRead++;
-        listener.onMessage(fault === 'notServing' && method === 'Check' ? notServing : responseTo(method, bytes));
+        listener.onMessage(
+          fault === 'notServing' && method === 'Check' ? notServing : responseTo(method, bytes, validToken),
+        );
         if (!['Watch', 'LeaseKeepAlive', 'Observe'].includes(method)) end({ code: Status.OK, message: '' });
       }
     };
     const send = (bytes: Buffer): boolean => {
       this.#deliver(() => {
         if (method === 'Watch' && WatchRequest.decode(bytes).createRequest === undefined) return;
-        requests.push({ endpoint: member, method, bytes });
+        requests.push({ endpoint: member, method, bytes, token });
         serve(bytes);
       });
       return true;
@@ -254,7 +276,8 @@ function needsLeader(method: string, request: Buffer): boolean {
   return !['Check', 'Status', 'Watch'].includes(method);
 }
 
-function responseTo(method: string, request: Buffer): Buffer {
+function responseTo(method: string, request: Buffer, token = ''): Buffer {
+  if (method === 'Authenticate') return AuthenticateResponse.encode(AuthenticateResponse.create({ token }));
   if (method === openSessionMethod.name)
     return OpenSessionResponse.encode(OpenSessionResponse.create({ session: 1, ttlMs: 300_000 }));
   if (method === 'Watch') return WatchResponse.encode(WatchResponse.create({ created: true }));
