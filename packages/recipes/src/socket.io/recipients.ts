@@ -1,42 +1,57 @@
-/**
- * Counts the replicas that respond to a broadcast with acknowledgments. Socket.IO needs the exact
- * number, and replicas can start or close while the count waits for the discovery.
- */
+/** Collects the responses to one request, and decides when all replicas have responded. */
+import { Deferred } from '@quorate/base';
 import type { ClusterMessage, ClusterResponse } from 'socket.io-adapter';
 import * as library from 'socket.io-adapter';
 
 type Message = (ClusterMessage | ClusterResponse) & { readonly startRevision?: number | undefined };
 
 export class Recipients {
-  readonly #requestId: string;
-  /** The revision of the broadcast, once its sender has received it. */
+  /** The sockets or acknowledgment of each replica, or its client count for a broadcast. */
+  readonly responses: Map<string, unknown> = new Map();
+  readonly requestId: string;
+  readonly #sender: string;
+  /** The revision of the request, once its sender has received it. */
   #revision: number | undefined;
-  /** The running replicas that subscribed too late for the broadcast. */
+  /** The running replicas that subscribed too late for the request. */
   readonly #late = new Set<string>();
-  readonly #responders = new Set<string>();
-  #closedResponderCount = 0;
+  readonly #closed = new Set<string>();
+  #changed: Deferred<void> | undefined;
 
-  constructor(requestId: string) {
-    this.#requestId = requestId;
+  constructor(sender: string, requestId: string) {
+    this.#sender = sender;
+    this.requestId = requestId;
+  }
+
+  /** Resolves after the next message. */
+  get changed(): Promise<void> {
+    this.#changed ??= new Deferred();
+    return this.#changed.promise;
   }
 
   observe(message: Message, revision: number): void {
     const { MessageType } = library;
     const { type, uid, startRevision } = message;
-    if (type === MessageType.BROADCAST && message.data.requestId === this.#requestId) this.#revision = revision;
-    else if (type === MessageType.INITIAL_HEARTBEAT) {
-      if (this.#revision !== undefined && startRevision! >= this.#revision) this.#late.add(uid);
-    } else if (type === MessageType.BROADCAST_CLIENT_COUNT && message.data.requestId === this.#requestId) {
-      this.#late.delete(uid);
-      this.#responders.add(uid);
+    if (type === MessageType.INITIAL_HEARTBEAT) {
+      if (uid !== this.#sender && this.#revision !== undefined && startRevision! >= this.#revision) this.#late.add(uid);
     } else if (type === MessageType.ADAPTER_CLOSE) {
       this.#late.delete(uid);
-      if (this.#responders.has(uid)) this.#closedResponderCount++;
+      this.#closed.add(uid);
+    } else if ('data' in message && 'requestId' in message.data && message.data.requestId === this.requestId) {
+      if (type === MessageType.FETCH_SOCKETS_RESPONSE) this.responses.set(uid, message.data.sockets);
+      else if (type === MessageType.SERVER_SIDE_EMIT_RESPONSE) this.responses.set(uid, message.data.packet);
+      else if (type === MessageType.BROADCAST_CLIENT_COUNT) this.responses.set(uid, message.data.clientCount);
+      else this.#revision ??= revision;
     }
+    this.#changed?.resolve();
+    this.#changed = undefined;
   }
 
-  /** Returns what to add to the number of running replicas. The sender always counts. */
-  correction(sender: string): number {
-    return this.#closedResponderCount - [...this.#late].filter((uid) => uid !== sender).length;
+  /**
+   * Returns true if every other replica has responded, closed, or subscribed after the request.
+   * `runningCount` is the number of those with recent heartbeats, which need not be registered.
+   */
+  isComplete(registered: readonly string[], runningCount: number): boolean {
+    const done = new Set([...this.responses.keys(), ...this.#late].filter((uid) => !this.#closed.has(uid)));
+    return done.size >= runningCount && registered.every((uid) => done.has(uid) || this.#closed.has(uid));
   }
 }
