@@ -1,10 +1,12 @@
 import type { ApplyResult } from '@quorate/apply';
+import type { AuthStore } from '@quorate/auth';
 import { Deferred } from '@quorate/base';
 import { InternalRaftRequest, KvError } from '@quorate/proto';
 import { type Reply, StatusError } from '@quorate/rpc';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { ProposalDone } from '../consensus/proposals.ts';
 import { openAccessWith } from '../testing/open-access.ts';
+import type { AccessOptions } from './access.ts';
 
 /** Proposes a request that the cluster supports only after `agreed` resolves. */
 function setUp() {
@@ -38,4 +40,19 @@ test('rejects a request that a member does not support and names that member', a
   const older = new StatusError(9, 'all members must have kvd 0.6.0 or later; b has 0.5.0');
   agreed.reject(older);
   expect(await result).toBe(older);
+});
+
+// A client's probes rely on this to find a member that cannot reach its leader.
+test.each([
+  ['succeeds', undefined, 'userEmpty'],
+  ['fails', new KvError('timeout'), 'timeout'],
+])('rejects an anonymous caller only after a linearizable read, which %s', (_, readError, code) => {
+  const confirm = vi.fn<AccessOptions['reads']['confirm']>();
+  const auth = { enabled: true, rightsOf: () => undefined } as Partial<AuthStore> as AuthStore;
+  const access = openAccessWith({ auth: () => auth, reads: { confirm } });
+  const [fail, run] = [vi.fn(), vi.fn()];
+  access.admit(undefined, 'anything', undefined, { fail }, run);
+  expect(fail).not.toHaveBeenCalled();
+  confirm.mock.calls[0]![0](readError);
+  expect([fail.mock.calls, run.mock.calls]).toMatchObject([[[{ code }]], []]);
 });
