@@ -20,7 +20,7 @@
  */
 import { type Backend, type Bucket, buckets, type Row, requireMinimumVersion } from '@quorate/backend';
 import { CorruptionError, formatId, type MemberId, parseId, UnsupportedError, unreachable } from '@quorate/base';
-import { DowngradeInfo, KvError, Member, MemberAttributesSet, MemberRecord } from '@quorate/proto';
+import { DowngradeInfo, KvError, Member, MemberAttributesSet, MemberRecord, type StoreIdentity } from '@quorate/proto';
 import { firstVersion, isAtLeast, release } from './features.ts';
 import type { MembershipChange } from './membership-change.ts';
 
@@ -125,6 +125,14 @@ export class MembershipStore {
    */
   incarnationOf(id: MemberId): bigint {
     return this.#members.get(id)?.incarnation ?? 0n;
+  }
+
+  /** Returns the identity of the store that has this membership at `revision`. */
+  identityAt(revision: number): StoreIdentity {
+    const members = [...this.#members.values()]
+      .filter(({ incarnation }) => incarnation !== 0n)
+      .map(({ id, incarnation }) => ({ memberId: id, incarnation }));
+    return { revision, members, removedCount: this.#removed.size };
   }
 
   /** Whether the member has published that it may hold a read lease. */

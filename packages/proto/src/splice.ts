@@ -4,6 +4,7 @@
  * byte is copied once. The output is identical to that of the generated codecs.
  */
 import { unreachable } from '@quorate/base';
+import { type StoreIdentity, WatchResponse } from './gen/etcdserverpb.ts';
 import {
   type HeaderPrefix,
   noPrefix,
@@ -68,6 +69,7 @@ export interface WatchParts {
   readonly cancelReason: string;
   readonly fragment: boolean;
   readonly events: readonly Buffer[];
+  readonly storeIdentity?: StoreIdentity | undefined;
 }
 
 /** Adds the header prefix of a top-level response. */
@@ -179,7 +181,10 @@ export function encodeWatchResponse(parts: WithHeader & WatchParts): Buffer {
   }
   writeFlag(writer, 56, fragment);
   writeMessages(writer, 90, events);
-  return writer.finish();
+  const { storeIdentity } = parts;
+  if (storeIdentity === undefined) return writer.finish();
+  // Only a create response has this last field, so the generated codec is fast enough.
+  return Buffer.concat([writer.finish(), WatchResponse.encode(WatchResponse.create({ storeIdentity }))]);
 }
 
 /** Encodes an Event from encoded KeyValues. `type` is an EventEventType value. */

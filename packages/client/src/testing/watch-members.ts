@@ -8,6 +8,7 @@ import {
   KeyValue,
   ResponseHeader,
   Status,
+  type StoreIdentity,
   type WatchCreateRequest,
   WatchRequest,
   WatchResponse,
@@ -62,6 +63,8 @@ export class WatchMembers {
   delaysCreate: (request: WatchCreateRequest) => Promise<void> | undefined = () => undefined;
   compactRevision = 0;
   clusterId = 1n;
+  /** Sent in create responses. etcd sends none. */
+  storeIdentity: StoreIdentity | undefined;
   readonly #history = new Map<number, readonly Event[]>();
   readonly #served = new Set<Served>();
   #revision = 1;
@@ -211,7 +214,7 @@ export class WatchMembers {
     const watch: ServedWatch = { id, request, next };
     const accept = (): void => {
       served.watches.set(id, watch);
-      send(stream, { header, watchId: id, created: true });
+      send(stream, { header, watchId: id, created: true, storeIdentity: this.storeIdentity });
       if (next <= this.compactRevision && !this.losesCompactedDeletes) this.#cancelCompacted(served, watch);
       else this.#give(served, watch);
     };

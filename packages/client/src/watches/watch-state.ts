@@ -13,6 +13,7 @@ import type { WatchEvent } from '../calls/api.ts';
 import { toInt64 } from '../common/check-options.ts';
 import { ClosedError } from '../common/errors.ts';
 import { Mailbox } from '../common/mailbox.ts';
+import { KnownStore } from './known-store.ts';
 import type { Coverage } from './progress-requests.ts';
 import type { Watcher, WatchOptions, WatchUpdate } from './watch.ts';
 
@@ -43,6 +44,8 @@ const overheadBytes = 200;
 export class WatchState implements Watcher {
   /** `Caller.storeReplacedAtMs` as of the revision at which the watch started. */
   storeReplacedAtMs = 0;
+  /** A reader that continues an earlier watch sets this to that watch's, before the first response. */
+  store: KnownStore = new KnownStore();
   readonly #options: WatchOptions;
   readonly #host: WatchHost;
   readonly #request: WatchCreateRequest;

@@ -263,7 +263,8 @@ class SharedStream implements WatchHost {
     const { newest } = watch;
     const { header } = response;
     const { storeReplacedAtMs = 0 } = this.#caller;
-    if (watch.hasPosition && storeReplacedAtMs > watch.storeReplacedAtMs) {
+    watch.store.observe(response.storeIdentity);
+    if (watch.store.isReplaced || (watch.hasPosition && storeReplacedAtMs > watch.storeReplacedAtMs)) {
       this.#replaced(watch, newest?.revision ?? watch.createRequest().startRevision - 1, ResponseHeader.create(header));
       return;
     }

@@ -106,6 +106,7 @@ export function watchRequest(key: Bytes, options: WatchOptions, fragmentByDefaul
     prevKv: options.prevKv === true,
     progressNotify: options.progressNotify === true,
     fragment: (options.fragment ?? fragmentByDefault) !== false,
+    wantsIdentity: true,
   });
 }
 

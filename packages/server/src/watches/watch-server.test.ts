@@ -33,6 +33,7 @@ const intervalMs = 1_000;
 /** With the gRPC overhead allowance, responses are split at just over 512 KiB. */
 const maxRequestBytes = 1;
 const revisionBytesMax = 16_000_000;
+const storeIdentity = { revision: 1, members: [{ memberId: 8n, incarnation: 9n }], removedCount: 2 };
 
 let clock: ManualClock;
 let store: Store;
@@ -67,6 +68,7 @@ beforeEach(async () => {
     headers,
     hub,
     access: openAccess,
+    live: { storeIdentity },
     maxRequestBytes,
     progressIntervalMs: intervalMs,
   });
@@ -405,4 +407,15 @@ describe('while the byte budget is used up', () => {
     expect(streams.map(({ failure }) => failure)).toMatchObject([{ status: Status.UNAVAILABLE }, undefined]);
     expect([budget.totalBytes, hub.watcherCount]).toEqual([other.bytes, 1]);
   });
+});
+
+test('sends the identity of the store only to a client that requests it', () => {
+  const ends = new Ends();
+  ends.create({ key: 'a' });
+  ends.create({ key: 'a', wantsIdentity: true });
+  const header = { clusterId: 7n, memberId: 8n, revision: 1, raftTerm: 0 };
+  expect(ends.sent.map((bytes) => WatchResponse.decode(bytes))).toEqual([
+    WatchResponse.create({ header, watchId: 0n, created: true }),
+    WatchResponse.create({ header, watchId: 1n, created: true, storeIdentity }),
+  ]);
 });

@@ -14,6 +14,7 @@ import {
   KvError,
   kvErrors,
   Status,
+  type StoreIdentity,
   type WatchCreateRequest,
   WatchCreateRequestFilterType,
   type WatchParts,
@@ -35,6 +36,7 @@ export interface WatchServerOptions {
   readonly headers: HeaderSource;
   readonly hub: WatchHub;
   readonly access: Access;
+  readonly live: { readonly storeIdentity: StoreIdentity | undefined };
   /**
    * `--max-request-bytes`. For watches that request fragments, responses are split at this size
    * plus etcd's gRPC overhead allowance.
@@ -349,7 +351,8 @@ class WatchSession implements WatchSink {
     }
     this.#settings.set(outcome, { fragment, progressNotify, caller, end });
     if (progressNotify) this.#ticker.start();
-    this.#sendControl({ watchId: outcome.id, revision, created: true });
+    const storeIdentity = request.wantsIdentity === true ? this.#options.live.storeIdentity : undefined;
+    this.#sendControl({ watchId: outcome.id, revision, created: true, storeIdentity });
   }
 
   /** Cancels a watch. An unknown ID gets no response. */

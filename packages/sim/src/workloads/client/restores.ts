@@ -1,7 +1,7 @@
 /**
- * Clients of a cluster that is wiped, or restored from an older backup. If its revision went back,
- * a watch fails and a followed map reloads. Even if it did not, the backup recorder starts a new
- * series, so that no series mixes two histories.
+ * Clients of a cluster that is wiped, or restored from an older backup. Whether or not its revision
+ * went back, a watch fails, a followed map reloads, and the backup recorder starts a new series, so
+ * that no series mixes two histories.
  */
 import { record, selectSeries } from '@quorate/backup';
 import { MemoryDisk } from '@quorate/base';
@@ -65,14 +65,11 @@ export class Restores extends BaseWorkload {
       const keptCount = chance(random, 30) ? 0 : random.below(source.length);
       const lostCount = source.length - keptCount;
       const addedCount = isBehind ? random.below(lostCount) : lostCount + random.below(3);
-      // Only a lower revision tells a watch that the history is a different one.
-      if (!isBehind) this.#reader.crash();
       if (chance(random, 30)) this.#recorder.crash();
       trace.addFault(`a cluster is restored without its last ${lostCount} writes, and gets ${addedCount} others`);
       await source.replace(keptCount, addedCount);
       tally('replaced clusters');
       this.#recorder.start();
-      if (!isBehind) this.#reader.start();
       await this.#waitForReader();
       await scheduler.sleep(logUniform(random, 1, 500));
     }
