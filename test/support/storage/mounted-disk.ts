@@ -23,9 +23,9 @@ import { rootMode, serveFuseFile } from './fuse-file.ts';
 import { VolatileDisk } from './volatile-disk.ts';
 
 /**
- * Mounts $1 from file descriptor 3, and the file system in it at $2, until standard input closes.
- * That also happens if the test dies, so no mount is leaked. Descriptor 3 is closed immediately,
- * because the kernel aborts an unserved FUSE connection only when no process has it open.
+ * Mounts $1 from file descriptor 3, and the file system in it at $2 with the options $3, until standard
+ * input closes. That also happens if the test dies, so no mount is leaked. Descriptor 3 is closed
+ * immediately, because the kernel aborts an unserved FUSE connection only when no process has it open.
  *
  * The unmount is forced, because tests in their own mount namespaces hold copies of all mounts
  * until they finish.
@@ -35,7 +35,7 @@ trap 'umount -l "$2" 2>/dev/null; umount -fl "$1"' EXIT
 mount -i -t fuse -o fd=3,rootmode=${rootMode},user_id=0,group_id=0 volatile-disk "$1" || exit
 exec 3>&-
 echo attached
-mount -o loop "$1" "$2" && echo mounted && cat`;
+mount -o "$3" "$1" "$2" && echo mounted && cat`;
 
 /** Returns test options that skip a test unless the host can mount such a disk. */
 export function needsMounts(fileSystem: FileSystem = 'ext4'): Needs {
@@ -62,6 +62,9 @@ const formats = {
   ext4: { megabytes: 128, options: ['-q', '-F', '-m', '0', '-E', 'lazy_itable_init=0,lazy_journal_init=0'] },
   xfs: { megabytes: 300, options: ['-q'] },
 } as const;
+
+/** XFS rejects a UUID that is still mounted, as in another mount namespace's copy from before a power failure. */
+const mountOptions: Readonly<Record<FileSystem, string>> = { ext4: 'loop', xfs: 'loop,nouuid' };
 
 /** Creates a disk with an empty file system. */
 export function formatDisk(random: Random, fileSystem: FileSystem): VolatileDisk {
@@ -93,10 +96,11 @@ export class MountedDisk {
    */
   static async mount(
     disk: VolatileDisk,
+    fileSystem: FileSystem,
     paths: { readonly file: string; readonly path: string },
   ): Promise<MountedDisk> {
     const device = openSync('/dev/fuse', 'r+');
-    const holder = spawn('bash', ['-c', mountScript, 'mount', paths.file, paths.path], {
+    const holder = spawn('bash', ['-c', mountScript, 'mount', paths.file, paths.path, mountOptions[fileSystem]], {
       stdio: ['pipe', 'pipe', 'inherit', device],
       // Detached, so that it survives a kill of the test's process group and can clean up.
       detached: true,

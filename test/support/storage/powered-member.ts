@@ -13,6 +13,7 @@ import type { VolatileDisk } from './volatile-disk.ts';
 export class PoweredMember {
   readonly member: KvdProcess;
   readonly disk: VolatileDisk;
+  readonly #fileSystem: FileSystem;
   readonly #file: string;
   #mounted: MountedDisk | undefined;
 
@@ -20,6 +21,7 @@ export class PoweredMember {
   constructor(member: KvdProcess, random: Random, fileSystem: FileSystem = 'ext4') {
     this.member = member;
     this.disk = formatDisk(random, fileSystem);
+    this.#fileSystem = fileSystem;
     this.#file = `${member.options.directory}.disk`;
     mkdirSync(member.options.directory);
     writeFileSync(this.#file, '');
@@ -28,7 +30,8 @@ export class PoweredMember {
   /** Mounts the disk without starting the process. */
   async powerOn(): Promise<void> {
     this.disk.powerOn();
-    this.#mounted = await MountedDisk.mount(this.disk, { file: this.#file, path: this.member.options.directory });
+    const paths = { file: this.#file, path: this.member.options.directory };
+    this.#mounted = await MountedDisk.mount(this.disk, this.#fileSystem, paths);
   }
 
   /** Mounts the disk and starts the process. */
