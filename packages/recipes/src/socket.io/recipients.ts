@@ -5,6 +5,12 @@ import * as library from 'socket.io-adapter';
 
 type Message = (ClusterMessage | ClusterResponse) & { readonly startRevision?: number | undefined };
 
+/**
+ * A request is `complete` if every other replica has responded, closed, lost its registration, or subscribed after it.
+ * It is `silent` if it only awaits registered replicas without recent heartbeats, which are slow or have crashed.
+ */
+export type Progress = 'pending' | 'silent' | 'complete';
+
 export class Recipients {
   /** The sockets or acknowledgment of each replica, or its client count for a broadcast. */
   readonly responses: Map<string, unknown> = new Map();
@@ -15,6 +21,7 @@ export class Recipients {
   /** The running replicas that subscribed too late for the request. */
   readonly #late = new Set<string>();
   readonly #closed = new Set<string>();
+  #registered: readonly string[] | undefined;
   #changed: Deferred<void> | undefined;
 
   constructor(sender: string, requestId: string) {
@@ -22,7 +29,7 @@ export class Recipients {
     this.requestId = requestId;
   }
 
-  /** Resolves after the next message. */
+  /** Resolves after the next message or listing. */
   get changed(): Promise<void> {
     this.#changed ??= new Deferred();
     return this.#changed.promise;
@@ -42,16 +49,24 @@ export class Recipients {
       else if (type === MessageType.BROADCAST_CLIENT_COUNT) this.responses.set(uid, message.data.clientCount);
       else this.#revision ??= revision;
     }
-    this.#changed?.resolve();
-    this.#changed = undefined;
+    this.#notify();
   }
 
-  /**
-   * Returns true if every other replica has responded, closed, or subscribed after the request.
-   * `runningCount` is the number of those with recent heartbeats, which need not be registered.
-   */
-  isComplete(registered: readonly string[], runningCount: number): boolean {
+  /** Records a listing of the other registered replicas. A replica that is missing from any listing is not awaited. */
+  listed(uids: readonly string[]): void {
+    this.#registered = this.#registered?.filter((uid) => uids.includes(uid)) ?? uids;
+    this.#notify();
+  }
+
+  /** `runningCount` is the number of other replicas with recent heartbeats, which need not be registered. */
+  progress(runningCount: number): Progress {
     const done = new Set([...this.responses.keys(), ...this.#late].filter((uid) => !this.#closed.has(uid)));
-    return done.size >= runningCount && registered.every((uid) => done.has(uid) || this.#closed.has(uid));
+    if (this.#registered === undefined || done.size < runningCount) return 'pending';
+    return this.#registered.every((uid) => done.has(uid) || this.#closed.has(uid)) ? 'complete' : 'silent';
+  }
+
+  #notify(): void {
+    this.#changed?.resolve();
+    this.#changed = undefined;
   }
 }

@@ -4,14 +4,18 @@ import { Deferred, sleep } from '@quorate/base';
 import { ClosedError, Session, type ValueSpace } from '@quorate/client';
 import { isTransient, retryDelayMs } from '@quorate/client/internal';
 import { publisherPrefix } from '../pubsub/format.ts';
-import { ttlMax } from '../shared/lease-ttl.ts';
+
+/** Longest TTL in seconds. It limits how long a crashed replica delays requests, which a restart does not end. */
+const ttlMax = 60;
+const pollIntervalMs = 1_000;
 
 /** Invariant: a replica registers only after it has subscribed, so it receives every later request. */
 export class Registration {
+  /** TTL of the lease, in seconds. */
+  readonly ttl: number;
   readonly #db: ValueSpace;
   readonly #prefix: string;
   readonly #uid: string;
-  readonly #ttl: number;
   readonly #closed = new AbortController();
   /** The session of the latest attempt to register. */
   #session: Session | undefined;
@@ -21,7 +25,7 @@ export class Registration {
     // Every publisher may use this prefix. The quotes keep `/a` from listing the replicas of `/a/b`.
     this.#prefix = `${publisherPrefix}${JSON.stringify(channel)}/`;
     this.#uid = uid;
-    this.#ttl = Math.min(Math.max(Math.ceil(ttlMs / 1_000), 1), ttlMax);
+    this.ttl = Math.min(Math.max(Math.ceil(ttlMs / 1_000), 1), ttlMax);
   }
 
   /** Keeps this replica registered until it is closed. Resolves once it is registered, rejected or closed. */
@@ -34,11 +38,14 @@ export class Registration {
     return settled.promise;
   }
 
-  /** Returns the uids of the other registered replicas. The read is linearizable, so it fails in an outage. */
-  async others(signal: AbortSignal): Promise<string[]> {
-    const { kvs } = await this.#db.kv.get(this.#prefix, { prefix: true, keysOnly: true }, { signal });
+  /** Lists the uids of the other registered replicas until aborted. The reads are linearizable, so they fail in an outage. */
+  async pollOthers(onListed: (uids: string[]) => void, signal: AbortSignal): Promise<void> {
     const prefixBytes = Buffer.byteLength(this.#prefix);
-    return kvs.map(({ key }) => key.toString('utf8', prefixBytes)).filter((uid) => uid !== this.#uid);
+    while (!signal.aborted) {
+      const { kvs } = await this.#db.kv.get(this.#prefix, { prefix: true, keysOnly: true }, { signal });
+      onListed(kvs.map(({ key }) => key.toString('utf8', prefixBytes)).filter((uid) => uid !== this.#uid));
+      await sleep(this.#db.clock, pollIntervalMs, signal);
+    }
   }
 
   /** Never rejects, because a lease that cannot be revoked expires. */
@@ -55,7 +62,7 @@ export class Registration {
         if (!this.#session?.isAlive) {
           // Revoking it would delete the key before the next lease holds it.
           this.#session?.orphan();
-          this.#session = await Session.open(this.#db, { ttl: this.#ttl, signal });
+          this.#session = await Session.open(this.#db, { ttl: this.ttl, signal });
         }
         const { lease, done } = this.#session;
         await this.#db.kv.put(this.#prefix + this.#uid, '', { lease }, { signal, retry: 'always' });
