@@ -1,3 +1,4 @@
+import { sleep } from '@quorate/base';
 import type { StoreIdentity } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { CompactedError, StoreReplacedError } from '../common/errors.ts';
@@ -159,6 +160,29 @@ describe('a cluster with the same ID and a revision that is not lower', () => {
     for (const key of ['k/a', 'k/b', 'k/c', 'k/x', 'other']) cluster.put(key, 'new');
     await cluster.clock.run(120_000);
     expect(Object.fromEntries(map)).toEqual({ 'k/a': 'new', 'k/b': 'new', 'k/c': 'new', 'k/x': 'new' });
+    map.close();
+  });
+
+  test.each([
+    ['a wipe', wiped, 'new'],
+    ['a failover', initial, 'old'],
+  ])('sync waits for a lost watch after %s, although the revisions match', async (_, storeIdentity, value) => {
+    const cluster = new MiniCluster();
+    cluster.watches.storeIdentity = initial;
+    cluster.put('k/a', 'old');
+    const map = await cluster.client().text.follow('k/');
+    await cluster.clock.run(10);
+    cluster.watches.delaysCreate = () => sleep(cluster.clock, 500);
+    if (storeIdentity === wiped) {
+      cluster.rollBack(1);
+      cluster.watches.failSevered();
+      cluster.put('k/a', 'new');
+    } else cluster.watches.cut();
+    cluster.watches.storeIdentity = storeIdentity;
+    await cluster.clock.run(10);
+    const synced = map.sync().then(() => map.get('k/a'));
+    await cluster.clock.run(5_000);
+    expect(await synced).toBe(value);
     map.close();
   });
 });
