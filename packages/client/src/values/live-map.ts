@@ -171,8 +171,9 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
 
   /**
    * Resolves when the map reflects every write that any client completed before the call. It costs
-   * one small request, regardless of the map's size. On an old etcd, such as 3.4.23, and through
-   * etcd's gRPC proxy, the server may also have to scan the range.
+   * a small read and a response on the map's watch, regardless of the map's size, so it waits while
+   * that watch reconnects. On an old etcd, such as 3.4.23, and through etcd's gRPC proxy, the server
+   * may also have to scan the range.
    *
    * @example
    * ```js

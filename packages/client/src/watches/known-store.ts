@@ -3,10 +3,13 @@ import type { StoreIdentity } from '@quorate/proto';
 
 /** The store that a reader's revisions belong to, as described by the members that accepted its watches. */
 export class KnownStore {
-  /** True from the loss of a watch until a member accepts the next one. A wipe in that time is not known yet. */
-  isInDoubt = false;
   #identity: StoreIdentity | undefined;
   #isReplaced = false;
+
+  /** False on etcd and 0.17.0, and before the first watch is accepted. */
+  get hasIdentity(): boolean {
+    return this.#identity !== undefined;
+  }
 
   /** True once an identity has contradicted the known one. Never becomes false again. */
   get isReplaced(): boolean {
@@ -15,7 +18,6 @@ export class KnownStore {
 
   /** Takes the identity in a create response. A missing one proves nothing, and a lagging member's is not kept. */
   observe(identity: StoreIdentity | undefined): void {
-    this.isInDoubt = false;
     if (identity === undefined) return;
     const known = this.#identity ?? identity;
     this.#isReplaced ||= contradicts(identity, known);

@@ -164,9 +164,10 @@ describe('a cluster with the same ID and a revision that is not lower', () => {
   });
 
   test.each([
-    ['a wipe', wiped, 'new'],
-    ['a failover', initial, 'old'],
-  ])('sync waits for a lost watch after %s, although the revisions match', async (_, storeIdentity, value) => {
+    ['a wipe', wiped, true, 'new'],
+    ['a wipe that left its stream open', wiped, false, 'new'],
+    ['a failover', initial, true, 'old'],
+  ])('sync waits for a lost watch after %s, although the revisions match', async (_, storeIdentity, closes, value) => {
     const cluster = new MiniCluster();
     cluster.watches.storeIdentity = initial;
     cluster.put('k/a', 'old');
@@ -175,7 +176,7 @@ describe('a cluster with the same ID and a revision that is not lower', () => {
     cluster.watches.delaysCreate = () => sleep(cluster.clock, 500);
     if (storeIdentity === wiped) {
       cluster.rollBack(1);
-      cluster.watches.failSevered();
+      if (closes) cluster.watches.failSevered();
       cluster.put('k/a', 'new');
     } else cluster.watches.cut();
     cluster.watches.storeIdentity = storeIdentity;

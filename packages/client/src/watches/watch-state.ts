@@ -164,7 +164,6 @@ export class WatchState implements Watcher {
   /** Discards incomplete fragments when the watch leaves its stream. */
   detach(): void {
     this.#partial = [];
-    this.store.isInDoubt = true;
   }
 
   /** Returns what ends the watch now that its stream broke, or undefined if it may resume. */
