@@ -41,7 +41,7 @@ export function writeTracedFiles(root, output) {
     return platforms.flatMap((name) => [name, ...filesIn(name).map((file) => `${name}/${file}`)]);
   });
   // Tracers accept a missing file in a try block. Only one platform's library is installed.
-  const lines = ['./member-thread.js', './list-thread.js', 'bcryptjs', ...libraries].map(
+  const lines = ['./member-thread.js', './list-thread.js', 'bcryptjs', 'koffi', ...libraries].map(
     (id) => `try { require.resolve("${id}"); } catch {}\n`,
   );
   writeFileSync(join(output, 'traced-files.cjs'), lines.join(''));
