@@ -218,7 +218,10 @@ function configCache(bug?: 'gap' | 'skips-ahead' | 'keeps-deleted'): Scenario {
       }
     }
   };
+  const initial = Array.from({ length: 8 }, (_, i) => [`${prefix}${i}`, 'initial'] as const);
   return scenario({
+    // A cache can keep only a key that it has loaded.
+    setup: bug === 'keeps-deleted' ? ({ db }) => db.text.putAll(initial) : undefined,
     async run({ spawn }) {
       const caches = new Map<string, Map<string, string>>();
       for (const name of ['a', 'b']) {
