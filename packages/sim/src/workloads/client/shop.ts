@@ -219,7 +219,10 @@ export class Shop extends ClientWorkload {
     for (const { job } of this.#runs) {
       if (transaction?.owner === job || job.signal.aborted || !this.#owns(job, changes)) continue;
       const claim = String(job.isOwner().key);
-      const isChanged = changes.some(({ key }) => key === claim || key === jobPrefix + job.id);
+      // A duplicate of the request that confirmed the claim can arrive late, and writes the same value again.
+      const isChanged = changes.some(
+        ({ key, value, previous }) => (key === claim && value !== previous?.value) || key === jobPrefix + job.id,
+      );
       const isRecovered = this.#workerOf(job) === undefined;
       this.expect(!isChanged || isRecovered, () => `the job of order ${job.data} was taken from its running owner`);
     }
