@@ -593,6 +593,22 @@ describe('snapshot marks and release', () => {
     expect(await contentOf(walOptions(disk))).toEqual(outline(entries(41, 60, 400)));
   });
 
+  test('keeps the term and vote after releasing the segment in which they were saved', async () => {
+    const disk = new FaultDisk();
+    const wal = await Wal.create(walOptions(disk), metadata);
+    wal.append({ term: 1, vote: 7n, commit: 0 }, []);
+    await wal.sync();
+    const [first] = await namesIn(disk, '.wal');
+    for (const one of entries(1, 100, 400)) await save(wal, [one]);
+    wal.append(undefined, [], mark(40));
+    await wal.sync();
+    await wal.release(40);
+    expect(await namesIn(disk, '.wal')).not.toContain(first);
+    await wal.close();
+    const { recovery } = await Wal.open(walOptions(disk));
+    expect(recovery.hardState).toMatchObject({ term: 1, vote: 7n });
+  });
+
   test('removes segments one at a time, syncing after each', async () => {
     const disk = new FaultDisk();
     const wal = await filled(disk);

@@ -170,7 +170,6 @@ export const log: readonly Bug[] = [
       fault: 'A new segment omits the term and vote, which are lost when the old segment is released.',
       from: 'if (this.#hardState !== undefined) head.push([RecordType.state, HardState.encode(this.#hardState)]);',
       to: '',
-      test: powerFailure,
     },
   ]),
   ...bugsIn('packages/server/src/start/bootstrap.ts', 'packages/sim/src/disk-failure.test.ts', [
