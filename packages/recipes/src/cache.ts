@@ -154,8 +154,7 @@ export class Cache<Value = unknown> {
     const load = typeof loadOrLimits === 'function' ? loadOrLimits : undefined;
     if (typeof loadOrLimits === 'object') checkArgumentCount('get(key, limits)', [options]);
     const given = load === undefined ? (loadOrLimits ?? options) : options;
-    const names = load === undefined ? limitNames : loadNames;
-    const parsed = given === undefined ? undefined : parseOptions('get', given as CacheLoadOptions, names);
+    const parsed = given === undefined ? undefined : parseGetOptions(given as CacheLoadOptions, load !== undefined);
     const { timeoutMs, signal } = parsed ?? {};
     this.#closed.signal.throwIfAborted();
     signal?.throwIfAborted();
@@ -318,4 +317,8 @@ function checkEntryTtl(ttl: number): void {
 function checkLoaderTimeout(timeoutMs: number | undefined): void {
   if (timeoutMs !== undefined && !(typeof timeoutMs === 'number' && timeoutMs > 0))
     throw new TypeError(`loaderTimeoutMs must be a number above 0, not ${inspect(timeoutMs)}`);
+}
+
+function parseGetOptions(given: CacheLoadOptions, hasLoader: boolean): CacheLoadOptions {
+  return hasLoader ? parseOptions('get', given, loadNames) : parseOptions<Limits>('get', given, limitNames);
 }

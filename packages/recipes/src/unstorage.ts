@@ -60,7 +60,7 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
   const disposed = new AbortController();
   // Batch writes may pass no options, and the others may include those of other drivers.
   const ttlOf = (item: TransactionOptions | undefined): number | undefined => {
-    const { ttl = parsed.ttl } = parseOptions('setItem', { ttl: zeroIfNaN(item?.['ttl']) }, optionNames);
+    const { ttl = parsed.ttl } = parseOptions('setItem', { ttl: zeroIfNaN(item?.['ttl']) }, { ttl: 'number' });
     return ttl && ttl <= ttlMax ? ttl : undefined;
   };
   return {

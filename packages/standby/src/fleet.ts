@@ -2,7 +2,7 @@
  * Operations across all standby groups: the overview, and draining or resuming a host. Members with
  * the same name in different groups count as one host.
  */
-import type { Limits, Space } from '@quorate/client';
+import type { CallOptions, Limits, Space } from '@quorate/client';
 import { callNames, parseCallOptions, parseOptions, within } from '@quorate/client/internal';
 import { GroupAccess } from './group-access.ts';
 import { GroupKeys, groupIn, groupsPrefix } from './keys.ts';
@@ -67,7 +67,8 @@ export class StandbyFleet {
     machine: string,
     options: { readonly onMove?: (move: StandbyMove) => void } & Limits = {},
   ): Promise<readonly StandbyMove[]> {
-    const { onMove, ...limits } = parseOptions('drain', options, { ...callNames, onMove: 'callback' });
+    const given: typeof options & CallOptions = options;
+    const { onMove, ...limits } = parseOptions('drain', given, { ...callNames, onMove: 'callback' });
     const own = await this.#groupsOf(machine, limits);
     return within(this.#space, limits, async (signal) => {
       const isActive = ({ view }: CurrentGroup): boolean => view.slotHeldBy(machine) !== undefined;

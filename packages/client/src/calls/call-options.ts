@@ -44,7 +44,7 @@ export function parseCallOptions(call: CallOptions = noOptions): CallOptions {
 export function parseOperation<Options extends object>(
   what: string,
   options: Options,
-  known: OptionTable<Options>,
+  known: NoInfer<OptionTable<Options>>,
 ): Options {
   return parseOptions(what, options, { ...known, ...callNames });
 }

@@ -9,7 +9,7 @@ import {
   RangeRequestSortOrder,
   RangeRequestSortTarget,
 } from '@quorate/proto';
-import { callNames } from '../calls/call-options.ts';
+import { type CallOptions, callNames } from '../calls/call-options.ts';
 import { type Bytes, copyByteFields, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
 import { idOf, noOptions, type OptionTable, parseOptions, toInt64 } from '../common/check-options.ts';
 
@@ -91,17 +91,17 @@ export function deleteRequest(key: Bytes, options: DeleteOptions = noOptions): D
 
 /** Parses the options of `kv.get`, which may include those of its call. */
 export function parseGetOptions(options: GetOptions = noOptions): GetOptions {
-  return copyByteFields(parseOptions('get', options, getCallNames));
+  return copyByteFields(parseOptions<GetOptions & CallOptions>('get', options, getCallNames));
 }
 
 /** Parses the options of `kv.put`, which may include those of its call. */
 export function parsePutOptions(options: PutOptions = noOptions): PutOptions {
-  return parseOptions('put', options, putCallNames);
+  return parseOptions<PutOptions & CallOptions>('put', options, putCallNames);
 }
 
 /** Parses the options of `kv.delete`, which may include those of its call. */
 export function parseDeleteOptions(options: DeleteOptions = noOptions): DeleteOptions {
-  return copyByteFields(parseOptions('delete', options, deleteCallNames));
+  return copyByteFields(parseOptions<DeleteOptions & CallOptions>('delete', options, deleteCallNames));
 }
 
 /** Like {@link rangeRequest}, for parsed options. */
