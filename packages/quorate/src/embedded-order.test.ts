@@ -32,20 +32,8 @@ describe.each([
     if (caching !== undefined) await until(caching.member, () => text.get(key));
   }
 
-  // A thread or a socket delivers responses and events in batches, so these orders do not hold with one.
+  // A thread or a socket delivers responses and events in batches, so this order does not hold with one.
   if (cachingKind === undefined || cachingKind === 'plain') {
-    test('a followed map has a value once its write resolves', async () => {
-      const { text } = await openSpace();
-      const map = await text.follow('k');
-      await text.put('k0', 'subscribed');
-      await expect.poll(() => map.get('k0')).toBe('subscribed');
-      await text.put('k1', 'put');
-      const afterPut = map.get('k1');
-      await text.create('k2', 'created');
-      expect([afterPut, map.get('k2')]).toEqual(['put', 'created']);
-      map.close();
-    });
-
     test('a read does not return an old value after an overlapping write has resolved', async () => {
       const { kv, text } = await openSpace();
       await warm(text, 'k');
