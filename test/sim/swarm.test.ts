@@ -4,13 +4,18 @@ import { fileURLToPath } from 'node:url';
 import { drawSettings, runSeed, SeedFailure, type SimCluster, shrinkSeed, workloadTypes } from '@quorate/sim';
 import { expect, onTestFinished, test } from 'vitest';
 
-/** Returns seeds that together run every workload. Each seed runs several. */
+/** Returns seeds that together run every workload. Each is the cheapest per new workload among a few candidates. */
 function coveringSeeds(): { seed: number; workload: string; names: string }[] {
   const covered = new Set<string>();
   return workloadTypes.flatMap(({ name: workload }, i) => {
     if (covered.has(workload)) return [];
-    const seed = i + 1;
-    const names = drawSettings(seed, workload).workloads.map(({ name }) => name);
+    const candidates = Array.from({ length: 8 }, (_, j) => {
+      const seed = 8 * i + j + 1;
+      const { workloads, faultsMs, size } = drawSettings(seed, workload);
+      const names = workloads.map(({ name }) => name);
+      return { seed, names, cost: (faultsMs * size) / names.filter((name) => !covered.has(name)).length };
+    });
+    const { seed, names } = candidates.reduce((best, next) => (next.cost < best.cost ? next : best));
     for (const name of names) covered.add(name);
     return [{ seed, workload, names: names.join(', ') }];
   });
