@@ -46,14 +46,16 @@ import {
   type LogHistory,
   UnknownFieldError,
 } from '@quorate/proto';
+import { AlarmGuard } from './alarm-guard.ts';
 import { AppliedHistory } from './applied-history.ts';
 import type { AlarmTable, LeaseTable, Outcome, ReplicatedStore, Unfinished } from './applier.ts';
-import { buildApplyChain } from './apply-chain.ts';
-import type { AuthListener } from './auth-applier.ts';
+import { AuthApplier, type AuthApplierOptions, type AuthListener } from './auth-applier.ts';
+import { BackendApplier, type ReplicatedState } from './backend-applier.ts';
 import { ConsistentIndex } from './consistent-index.ts';
+import { Deduplicator, type DeduplicatorOptions } from './deduplicator.ts';
 import { changeOriginOf, membershipChangeOf } from './membership-change.ts';
 import type { MembershipStore } from './membership-store.ts';
-import type { MeteredApplier } from './metered-applier.ts';
+import { MeteredApplier } from './metered-applier.ts';
 import { type ApplyResult, encodeOutcome, oversizedResult, resultBytesOf } from './response.ts';
 import type { WriteSessions } from './write-sessions.ts';
 
@@ -345,6 +347,21 @@ export class ApplyLoop {
     this.#index.moveTo(entry);
     this.#crash.hit('applyAfterEntry');
   }
+}
+
+/**
+ * Builds the applier chain in etcd's order. From the outside in: metrics, deduplication, alarms,
+ * authorization and the backend applier. It splits long requests into steps of about `keysMax` keys.
+ * `clock` and `meter` are only used for metrics.
+ */
+function buildApplyChain(
+  state: ReplicatedState & AuthApplierOptions & DeduplicatorOptions,
+  clock: Clock,
+  meter: Meter,
+  keysMax?: number,
+): MeteredApplier {
+  const allowed = new AuthApplier(new BackendApplier(state, keysMax), state);
+  return new MeteredApplier(new Deduplicator(new AlarmGuard(allowed, state.alarms), state), clock, meter);
 }
 
 /**

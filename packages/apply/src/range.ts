@@ -20,7 +20,15 @@
  * this, but behaves the same for short responses.
  */
 import type { Key, Steps } from '@quorate/base';
-import type { KeyVersion, RangeOptions, RangeRest, RangeResult, ReadTxn, StoredVersion } from '@quorate/mvcc';
+import type {
+  CreateOrderQuery,
+  KeyVersion,
+  RangeOptions,
+  RangeRest,
+  RangeResult,
+  ReadTxn,
+  StoredVersion,
+} from '@quorate/mvcc';
 import {
   encodeRangeResponse,
   type HeaderPrefix,
@@ -34,12 +42,14 @@ import {
 } from '@quorate/proto';
 import { hasKnownSort } from './check.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
-import { queueEndQuery } from './queue-end.ts';
 import { type ResponseLimit, rowOverheadBytes, sizeOfRows } from './response-limit.ts';
 import { RowSorter } from './row-sorter.ts';
 
 /** The components of a range response. */
 export type RangeOp = Extract<OpParts, { readonly op: 'range' }>;
+
+/** A queue's end is read in one step. etcd's clients ask for one key, and `withLock` for two. */
+const queueEndLimitMax = 2;
 
 /** Returns the encoded RangeResponse. Throws KvError compacted, futureRev or invalidSortOption. */
 export function rangeResponse(view: ReadTxn, request: RangeRequest, headerPrefix: HeaderPrefix): Buffer {
@@ -428,6 +438,26 @@ export function hasFilter(request: RangeRequest): boolean {
     request.minCreateRevision !== 0 ||
     request.maxCreateRevision !== 0
   );
+}
+
+/**
+ * Returns the query for a request of the oldest or newest keys, with which lock and election clients
+ * read their queues. Returns undefined for any other request.
+ */
+function queueEndQuery(request: RangeRequest): CreateOrderQuery | undefined {
+  const { sortTarget, sortOrder, limit, maxCreateRevision } = request;
+  if (sortTarget !== RangeRequestSortTarget.CREATE || sortOrder === RangeRequestSortOrder.NONE) return undefined;
+  if (limit < 1 || limit > queueEndLimitMax || request.countOnly || request.revision !== 0) return undefined;
+  if (request.minCreateRevision !== 0 || request.minModRevision !== 0 || request.maxModRevision !== 0) return undefined;
+  const end = rangeEndOf(request.rangeEnd);
+  if (end === undefined) return undefined;
+  return {
+    key: keyOf(request.key),
+    end,
+    descending: sortOrder === RangeRequestSortOrder.DESCEND,
+    limit,
+    maxCreateRevision: maxCreateRevision === 0 ? Number.POSITIVE_INFINITY : maxCreateRevision,
+  };
 }
 
 function passes({ modRevision, createRevision }: KeyVersion, request: RangeRequest): boolean {
