@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
+import { newestEtcd } from './import-cluster.ts';
 import type { EtcdFinalState } from './import-etcd.ts';
-import { newestEtcd } from './newest-etcd.ts';
 
 const members = [1n, 2n, 3n, 4n].map((id) => ({ id, name: `m${id}`, peerUrls: [], isLearner: id === 4n }));
 const end = (memberId: bigint, term: number, index: number): EtcdFinalState => ({
