@@ -4,6 +4,7 @@
  *
  * grpc-js takes 40 ms to load, so it is imported on the first connection.
  */
+
 import { isIP } from 'node:net';
 import { checkServerIdentity, createSecureContext } from 'node:tls';
 import type * as GrpcJs from '@grpc/grpc-js';
@@ -16,11 +17,21 @@ import { systemEnvironment } from '../common/system.ts';
 import type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
 import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
-import { GrpcConnections } from './grpc-connections.ts';
 import { LazyChannel } from './lazy-channel.ts';
 import { proxyOf } from './proxy.ts';
 import { ReadAhead } from './read-ahead.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings, transportNames } from './transport-options.ts';
+
+/**
+ * Maximum unary calls per connection. Node.js 24 closes a connection with more than 5,000 pending
+ * frames, and calls above the server's concurrent stream limit count toward that.
+ */
+const callsMax = 4_000;
+
+interface Connection {
+  readonly client: Client;
+  callCount: number;
+}
 
 /** Returns a transport based on @grpc/grpc-js, for the client's `transport` option. */
 export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
@@ -216,6 +227,48 @@ class GrpcChannel implements Channel {
     const metadata = new this.#grpc.Metadata();
     for (const name in attempt.metadata) metadata.set(name, attempt.metadata[name]!);
     return metadata;
+  }
+}
+
+/**
+ * The grpc-js connections to one endpoint. Extra connections are opened while more unary calls are
+ * in flight than one can carry. Queuing them instead could deadlock, because a call such as a lock
+ * request may depend on a later call.
+ */
+class GrpcConnections {
+  /** The permanent connection, which stays open until `close`. */
+  readonly first: Client;
+  readonly #open: () => Client;
+  readonly #connections: Connection[];
+
+  constructor(open: () => Client) {
+    this.#open = open;
+    this.first = open();
+    this.#connections = [{ client: this.first, callCount: 0 }];
+  }
+
+  /** Starts a unary call, which must call `onEnd` exactly once when it completes. */
+  begin<T>(call: (client: Client, onEnd: () => void) => T): T {
+    const connection = this.#connections.find(({ callCount }) => callCount < callsMax) ?? this.#add();
+    connection.callCount++;
+    return call(connection.client, () => this.#ended(connection));
+  }
+
+  close(): void {
+    for (const { client } of this.#connections) client.close();
+  }
+
+  #add(): Connection {
+    const connection = { client: this.#open(), callCount: 0 };
+    this.#connections.push(connection);
+    return connection;
+  }
+
+  #ended(connection: Connection): void {
+    connection.callCount--;
+    if (connection.callCount > 0 || connection.client === this.first) return;
+    this.#connections.splice(this.#connections.indexOf(connection), 1);
+    connection.client.close();
   }
 }
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { CommitSampler } from './commit-sampler.ts';
+import { CommitSampler } from './starvation-guard.ts';
 
 test.each([1, 2, 7, 8, 16])('takes about 12%% of the commits of each of %i loops in lockstep', (loopCount) => {
   const sampler = new CommitSampler();
