@@ -21,10 +21,23 @@ import {
   StatusResponse,
   WatchResponse,
 } from '@quorate/proto';
+import type { StandbyGroupSummary, StandbyMachineSummary, StandbySettings } from '@quorate/standby';
 import { type ByteString, fromText, toBytes, toText } from '../text/bytes.ts';
 import { formatDuration } from '../text/duration.ts';
 import type { EndpointHealth, Output, Printer } from './reports.ts';
-import { settingsJson, summaryJson } from './standby-json.ts';
+
+/**
+ * The field names of `kvctl standby -w json`, where they differ from the library's. A monitoring
+ * script sees no error if a field is renamed, only no problems, so these names never change, nor does
+ * `troubles` in a summary.
+ */
+const settingFields: Readonly<Record<string, string>> = {
+  failback: 'takeBack',
+  failbackDelay: 'takeBackDelay',
+  colocation: 'beside',
+  antiAffinity: 'apart',
+  spread: 'fewest',
+} satisfies Partial<Record<keyof StandbySettings, string>>;
 
 /** Creates the printer for reports, which are results other than a single API response. */
 export function jsonPrinter(output: Output): Printer {
@@ -215,6 +228,14 @@ function pair(endpoint: string, name: string, json: ByteString): ByteString {
 
 function array(items: readonly ByteString[]): ByteString {
   return `[${items.join(',')}]`;
+}
+
+function settingsJson(settings: StandbySettings): object {
+  return Object.fromEntries(Object.entries(settings).map(([name, value]) => [settingFields[name] ?? name, value]));
+}
+
+function summaryJson({ problems, ...summary }: StandbyGroupSummary | StandbyMachineSummary): object {
+  return { ...summary, troubles: problems };
 }
 
 function capitalized(name: string): string {
