@@ -5,10 +5,10 @@
  */
 import type { FlagValues as ValuesOf } from '@quorate/base';
 import { peerFinder } from '@quorate/runtime';
+import { hostsProblem, originsProblem } from '@quorate/runtime/serving';
 import { authFlags } from './auth-flags.ts';
 import { parseFeatureGates } from './feature-gates.ts';
 import { bool, choice, duration, type FlagSpec, int64, list, memberFlag, text, uint, urls } from './flag-kinds.ts';
-import { gatewayFlags } from './gateway-flags.ts';
 import { FlagValueError, listParts, parseUint } from './go-values.ts';
 import { securityFlags } from './security-flags.ts';
 
@@ -17,6 +17,32 @@ export const logLevels = ['debug', 'info', 'warn', 'error', 'panic', 'fatal'] as
 export type LogLevel = (typeof logLevels)[number];
 
 const logLevel = choice('Logging', logLevels, 'Minimum log level: debug, info, warn, error, panic or fatal.', 'info');
+
+/** Flags for the JSON gateway, the dashboard and HTTP access control. */
+const gatewayFlags = {
+  enableGrpcGateway: bool('Member', true, 'Serve the JSON gateway at /v3/ on the client ports.'),
+  dashboard: choice(
+    'Monitoring',
+    ['client', 'metrics', 'off'],
+    "Where to serve /dashboard: 'client' for --listen-client-urls, 'metrics' for --listen-metrics-urls (which then also serve the JSON gateway), or 'off'.",
+  ),
+  cors: {
+    ...list(
+      'Security',
+      "Comma-separated origins of web pages that may use the HTTP API, in addition to the member's own (self). Other pages get 403. * allows all.",
+    ),
+    default: 'self',
+    parse: checkedList(originsProblem),
+  },
+  hostWhitelist: {
+    ...list(
+      'Security',
+      'Comma-separated host names allowed in HTTP requests without TLS. Others get 421. * allows all. A list with auto restricts only web pages, and also allows IP addresses, localhost and the hosts in the member URLs.',
+    ),
+    default: 'auto',
+    parse: checkedList(hostsProblem),
+  },
+};
 
 export const flagTable = {
   name: text('Member', 'default', 'Name that identifies this member in member lists and logs.'),
@@ -408,4 +434,15 @@ function parseOutputs(given: string): readonly string[] {
   if (outputs.length === 0) throw new FlagValueError('invalid value; must be stdout, stderr or file paths');
   if (outputs.includes('systemd/journal')) throw new FlagValueError('systemd/journal is not supported, use stderr');
   return [...new Set(outputs)];
+}
+
+function checkedList(
+  problemOf: (entries: readonly string[]) => string | undefined,
+): (text: string) => readonly string[] {
+  return (text) => {
+    const entries = listParts(text);
+    const problem = problemOf(entries);
+    if (problem !== undefined) throw new FlagValueError(problem);
+    return entries;
+  };
 }
