@@ -13,7 +13,6 @@
  * date in its stored cookie can be earlier: `touch` skips some writes, and releases before 0.12.0
  * renewed only the lease. A past date therefore destroys a session only if the application assigned it.
  */
-
 import { inspect } from 'node:util';
 import {
   type CallOptions,
@@ -47,8 +46,6 @@ import { isExpired } from '../shared/deadline.ts';
 import { deletePrefix } from '../shared/delete-prefix.ts';
 import { ttlMax } from '../shared/lease-ttl.ts';
 import { expiryMsOf, isRenewedByResponse, maxAgeOf, settingsOf, type WithCookie } from './session-cookie.ts';
-import { deadlineOf, jsonOf, withDeadline } from './session-deadline.ts';
-import { generationOf, hasGeneration, withGenerationFirst } from './session-generation.ts';
 
 /** Identifies a user. A number is the same user as its decimal text. */
 export type UserId = string | number;
@@ -104,6 +101,19 @@ const lastWritesMax = 10_000;
 /** Bounds the retries of a conditional write. Concurrent calls of one method do not exhaust them. */
 const attemptsMax = 20;
 const pageKeys = 1_000;
+
+/** Holds the generation of a session of `@fastify/session` 11.2, which keeps its store id when it is regenerated. */
+const metadataKey = '__fastifySessionMetadata';
+
+interface WithMetadata {
+  readonly [metadataKey]?: { readonly generation?: string };
+}
+
+/** The four whitespace characters of JSON, as the base-4 digits of a session's trailer. */
+const trailerDigits = ' \t\n\r';
+const deadlineDigits = 24;
+const leaseDigits = 32;
+const trailerLength = deadlineDigits + leaseDigits;
 
 export class SessionRecords {
   readonly #db: ValueSpace;
@@ -411,6 +421,64 @@ export class SessionRecords {
 
 function sessionOf<Session extends WithCookie = WithCookie>(stored: KeyValue): Session {
   return readValue(jsonCodec, stored) as Session;
+}
+
+/**
+ * Returns the value to store under `lease`. The deadline is a trailer of whitespace, so that the value
+ * remains the session's JSON. A stored session may have been renewed by an earlier release, which
+ * moved it to another lease, so the trailer also names the lease to which the deadline applies.
+ */
+function withDeadline(json: string, deadlineMs: number | undefined, lease: bigint): string {
+  if (deadlineMs === undefined) return json;
+  return json + encodeDigits(deadlineMs, deadlineDigits) + encodeLease(lease);
+}
+
+/** Returns undefined if an earlier release has written or renewed the session. */
+function deadlineOf({ value, lease }: KeyValue): number | undefined {
+  const trailer = value.toString('latin1', Math.max(0, value.length - trailerLength));
+  if (trailer.slice(deadlineDigits) !== encodeLease(lease)) return undefined;
+  let deadlineMs = 0;
+  for (let i = 0; i < deadlineDigits; i++) deadlineMs = deadlineMs * 4 + trailerDigits.indexOf(trailer[i]!);
+  return deadlineMs;
+}
+
+/** Returns a stored value without its trailer. */
+function jsonOf({ value }: KeyValue): string {
+  return value.toString().trimEnd();
+}
+
+function encodeLease(lease: bigint): string {
+  return encodeDigits(BigInt.asUintN(64, lease), leaseDigits);
+}
+
+function encodeDigits(number: number | bigint, length: number): string {
+  let text = '';
+  for (const digit of number.toString(4)) text += trailerDigits[Number(digit)];
+  return text.padStart(length, trailerDigits[0]);
+}
+
+/**
+ * Returns the JSON of a session, starting with its generation, so that a transaction can compare that
+ * alone, and the concurrent requests of one session do not conflict.
+ */
+function withGenerationFirst(session: object): string {
+  const { [metadataKey]: metadata, ...fields } = session as WithMetadata;
+  if (metadata === undefined) return JSON.stringify(session);
+  // An object would list integer keys first.
+  return `{"${metadataKey}":${JSON.stringify(metadata)},${JSON.stringify(fields).slice(1)}`;
+}
+
+/** The generation of a session that an earlier version stored is its id. */
+function generationOf(session: object, id: string): string {
+  return (session as WithMetadata)[metadataKey]?.generation ?? id;
+}
+
+/** Returns comparisons that fail once a session that was read no longer has this generation. */
+function hasGeneration({ key, value, modRevision }: KeyValue, generation: string): Compare[] {
+  const start = `{"${metadataKey}":{"generation":${JSON.stringify(generation)}`;
+  if (!value.toString().startsWith(start)) return [compare.modRevision(key, '=', modRevision)];
+  // The next character is a comma or a closing brace, which both sort before a tilde.
+  return [compare.value(key, '>', start), compare.value(key, '<', `${start}~`)];
 }
 
 /** Returns a transaction that replaces the JSON of a session, and fails if it has moved to another lease. */
