@@ -3,12 +3,21 @@
  * low memory, CPU starvation and event loop stalls.
  */
 import { readFileSync } from 'node:fs';
-import type { Clock, LogFields, Logger, Meter, Problems } from '@quorate/base';
+import { readdir } from 'node:fs/promises';
+import {
+  type Clock,
+  isMacMetadata,
+  type LogFields,
+  type Logger,
+  type Meter,
+  type Problems,
+  type Timer,
+} from '@quorate/base';
 import type { Member, MemberConfig } from '@quorate/server';
+import { hasCode } from '../file-errors.ts';
 import { watchMemory } from '../platform/memory-monitor.ts';
 import { watchEventLoop } from '../platform/process-metrics.ts';
 import { type KeyPairFiles, watchCertificateDates } from './certificate-dates.ts';
-import { watchDeletedData } from './deleted-data.ts';
 import { DiskSpace } from './disk-space.ts';
 
 /** Interval for sampling CPU wait time, so that a stall is not blamed on earlier waiting. */
@@ -24,6 +33,21 @@ export interface HostWatchOptions {
   readonly keyPairs: readonly KeyPairFiles[];
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly meter: Meter;
+  readonly problems: Problems;
+}
+
+const deletedPollIntervalMs = 1_000;
+const deletedMessage = 'the data files of this member were deleted: it keeps serving, but will lose its data on exit';
+const deletedAdvice =
+  'if the other members are healthy, replace this one; otherwise first back it up with kvctl snapshot save --allow-stale';
+const deletedMetric = {
+  name: 'quorate_files_deleted',
+  help: 'Whether the data files of this member were deleted while it was running.',
+};
+
+interface DeletedDataOptions {
+  readonly clock: Clock;
   readonly meter: Meter;
   readonly problems: Problems;
 }
@@ -109,6 +133,43 @@ export class HostWatch {
     const segmentBytes = this.#config.walSegmentBytes;
     const backend = this.#member?.isServing === true ? this.#member.state.backend : undefined;
     return { segmentBytes, storeBytes: backend?.sizeBytes() ?? 0, storeInUseBytes: backend?.sizeInUseBytes() ?? 0 };
+  }
+}
+
+/**
+ * Warns when one of `directories` has been emptied. Linux keeps open files accessible, so the member
+ * continues normally but loses its data when it exits. Polls only those that are currently not empty,
+ * and returns a function that stops polling.
+ */
+export function watchDeletedData(directories: readonly string[], options: DeletedDataOptions): () => void {
+  const { clock, meter, problems } = options;
+  let isStopped = false;
+  let timer: Timer;
+  const check = async (): Promise<void> => {
+    for (const path of directories) {
+      const isDeleted = await isEmpty(path);
+      meter.gauge({ ...deletedMetric, labels: { path } }).set(Number(isDeleted));
+      const facts = { path, advice: deletedAdvice };
+      problems.report(`files in ${path}`, isDeleted ? { level: 'error', message: deletedMessage, facts } : undefined);
+    }
+    if (!isStopped) next();
+  };
+  const next = (): void => {
+    timer = clock.after(deletedPollIntervalMs, () => void check());
+  };
+  next();
+  return () => {
+    isStopped = true;
+    timer.cancel();
+  };
+}
+
+/** Treats a missing directory as empty, and an unreadable one as not empty. */
+async function isEmpty(path: string): Promise<boolean> {
+  try {
+    return (await readdir(path)).every(isMacMetadata);
+  } catch (error) {
+    return hasCode(error, 'ENOENT');
   }
 }
 

@@ -1,10 +1,12 @@
 /** Provides the member state that /health, /livez and /readyz report. */
+
+import { randomFill } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { noMember, type Problem, type Problems } from '@quorate/base';
 import { kvService } from '@quorate/proto';
 import { etcdVersion, type Member, type ReplicaHealth, storageVersion } from '@quorate/server';
 import type { DiskSpace } from '../disk-space.ts';
 import type { HostWatch } from '../host-watch.ts';
-import { checkDisk } from './disk-check.ts';
 
 export interface HealthSource {
   /** Returns the cluster's active alarms as AlarmType values, one per member and type. */
@@ -41,6 +43,14 @@ export interface MemberHealthContext {
   readonly problems: Problems;
   readonly host: Pick<HostWatch, 'disk'>;
 }
+
+/** How long a WAL write may take. A failed liveness probe restarts the member, so this is as generous as the store's limit. */
+const walStallMsMax = 60_000;
+/** How long to wait for the thread pool, which is within the default timeout of a Kubernetes probe. */
+const poolWaitMsMax = 200;
+
+/** The pending probe of the thread pool. Checks share it, so that they do not pile up in a full pool. */
+let poolProbe: Promise<boolean> | undefined;
 
 export function memberHealth(member: Member, { problems, host }: MemberHealthContext): HealthSource {
   return {
@@ -110,4 +120,25 @@ function spaceOf(member: Member, disk: DiskSpace | undefined): ReturnType<Health
 async function readOne({ local }: Member, serializable: boolean): Promise<void> {
   const all = Buffer.from([0]);
   await local.unary(kvService.methods.range, { key: all, rangeEnd: all, limit: 1, keysOnly: true, serializable });
+}
+
+/**
+ * The liveness check that rejects if the member's store or WAL is stalled. See
+ * docs/internals/slow-disks.md for the invariants.
+ */
+export async function checkDisk(member: Pick<Member, 'isStoreStalled' | 'walWriteMs'>): Promise<void> {
+  if (member.isStoreStalled) throw new Error("an operation on the store's disk is not completing");
+  // In a full pool, the write may not have reached the disk yet.
+  if (member.walWriteMs > walStallMsMax && (await isPoolResponsive()) && member.walWriteMs > walStallMsMax)
+    throw new Error(`a WAL write has not completed for ${Math.round(member.walWriteMs)} ms`);
+}
+
+function isPoolResponsive(): Promise<boolean> {
+  poolProbe ??= new Promise((resolve) => {
+    randomFill(new Uint8Array(1), () => {
+      poolProbe = undefined;
+      resolve(true);
+    });
+  });
+  return Promise.race([poolProbe, sleep(poolWaitMsMax, false, { ref: false })]);
 }

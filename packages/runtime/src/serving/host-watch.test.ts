@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Deferred, type Problem, Problems, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { watchDeletedData } from './deleted-data.ts';
+import { watchDeletedData } from './host-watch.ts';
 
 test.each([
   [['.DS_Store', '._db', 'db'], undefined],

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { collectGarbage } from './collect-garbage.ts';
+import { collectGarbage } from './process-memory.ts';
 
 test('runs a full collection, which alone finalizes objects', async () => {
   const finalized: string[] = [];

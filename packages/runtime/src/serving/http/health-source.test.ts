@@ -1,6 +1,6 @@
 import { fillThreadPool, needs } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
-import { checkDisk } from './disk-check.ts';
+import { checkDisk } from './health-source.ts';
 
 test('passes on a slow disk, and fails if the store or the WAL is stalled', async () => {
   await expect(checkDisk({ isStoreStalled: false, walWriteMs: 60_000 })).resolves.toBeUndefined();
