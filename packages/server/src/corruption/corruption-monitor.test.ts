@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { StartError } from '../common/start-error.ts';
 import { memberDefaults } from '../config.ts';
 import type { HashQuery } from '../peers/peer-transport.ts';
-import { CompactionHashes } from '../state/compaction-hashes.ts';
+import { CompactionHashes } from '../state/state-machine.ts';
 import { CorruptionMonitor, type CorruptionMonitorOptions } from './corruption-monitor.ts';
 
 const hashOf = (hash: number, hashRevision = 50): HashResult => ({ hash, compactRevision: 10, hashRevision });

@@ -1,13 +1,14 @@
-import type { MemberId } from '@quorate/base';
+import { type LeaseId, type MemberId, SeededRandom } from '@quorate/base';
 import { ManualClock, settled } from '@quorate/base/testing';
+import { deadlineOf } from '@quorate/lease';
 import { type KvError, type LeaseKeepAliveRequest, LeaseTimeToLiveRequest, PeerLeaseResponse } from '@quorate/proto';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { RequestTimeout } from '../consensus/request-timeout.ts';
 import { HeaderSource } from '../consensus/response-header.ts';
 import type { LeaseQuery } from '../peers/peer-transport.ts';
 import { leadershipOfFirst } from '../testing/leadership.ts';
 import { openAccess } from '../testing/open-access.ts';
-import { LeaseServer } from './lease-server.ts';
+import { LeaseIds, LeaseServer } from './lease-server.ts';
 
 /** Follower 1, with a record of the members that it queried. Only member 3 responds, as 0.17.0 does unless it `isStalled`. */
 function setUp() {
@@ -90,4 +91,29 @@ test('a stalled follower fails a new keep-alive stream at its first renewal', as
 
 test.each([false, true])('a stalled follower renews through a stalled leader (new stream: %s)', async (isNewStream) => {
   expect(await renewDuringStall({ isNewStream, isLeaderStalled: true })).toEqual([5, 0]);
+});
+
+describe('LeaseIds', () => {
+  const wallMs = 1_800_000_000_000;
+  const grantCount = 20_000;
+
+  test('pending grants of one second get distinct IDs with the same deadline', () => {
+    const ids = new LeaseIds(new SeededRandom(1));
+    const grants = Array.from({ length: grantCount }, () => ids.withDeadline(new Set(), 10, wallMs));
+    expect(new Set(grants.map(({ id }) => id)).size).toBe(grantCount);
+    expect(new Set(grants.map(({ id, ttl }) => deadlineOf(id, ttl)))).toEqual(new Set([wallMs + 10_000]));
+    expect(grants.map(({ ttl }) => ttl).filter((ttl) => ttl === 10)).toHaveLength(4_096);
+  });
+
+  test('grants keep their deadline when other members have used the IDs of their second', () => {
+    const members = [1, 2, 3, 4, 5].map((seed) => new LeaseIds(new SeededRandom(seed)));
+    const leases = new Set<LeaseId>();
+    const deadlines = new Set<number | undefined>();
+    for (let i = 0; i < grantCount; i++) {
+      const { id, ttl } = members[i % members.length]!.withDeadline(leases, 10, wallMs);
+      leases.add(id);
+      deadlines.add(deadlineOf(id, ttl));
+    }
+    expect([leases.size, deadlines]).toEqual([grantCount, new Set([wallMs + 10_000])]);
+  });
 });

@@ -4,12 +4,10 @@
  */
 import { type Clock, formatId, type MemberId, type Meter, noMember, type Problem, type Problems } from '@quorate/base';
 import type { Member } from '@quorate/proto';
-import type { Wal } from '@quorate/wal';
+import type { Wal, WriteStats } from '@quorate/wal';
+import { unresolved } from '../peers/peer-outage.ts';
 import type { PeerTransport } from '../peers/peer-transport.ts';
 import { type ClientLoad, manyLeases, manyWatches } from './busy-clients.ts';
-import { clockDifference } from './clock-difference.ts';
-import { missingLeader } from './missing-leader.ts';
-import { slowDisk } from './slow-disk.ts';
 
 export interface HealthMonitorOptions {
   readonly memberId: MemberId;
@@ -37,6 +35,57 @@ const pauseCountsMs = 120_000;
 const clockCountsMs = 60_000;
 /** A tick this late indicates a process stall, which also inflates the measured write latency. */
 const lateTickMs = 50;
+
+/** The clock of another member. */
+interface OtherClock {
+  readonly name: string;
+  /** How far the peer's clock is ahead of the local clock. */
+  readonly aheadMs: number;
+}
+
+/** Maximum tolerated clock skew, as in etcd. */
+const clockSkewMsMax = 1_000;
+
+/** Another voter as this member sees it. */
+interface Voter {
+  readonly name: string;
+  /** Why the voter is unreachable (empty if unknown), or undefined if it is reachable. */
+  readonly outage: string | undefined;
+}
+
+/** Grace period that covers a normal election, which takes 1 to 2 seconds. */
+const leaderlessGraceMs = 5_000;
+/** Time needed to detect that a silent connection is dead. */
+const silenceMs = 15_000;
+const leaderlessRepeatMs = 60_000;
+
+interface Leaderless {
+  readonly forMs: number;
+  readonly others: readonly Voter[];
+  /** False if this member is a learner. */
+  readonly hasVote: boolean;
+}
+
+/** A warning needs at least 5 slow writes that make up at least 10% of all writes. */
+const slowWritesMin = 5;
+const slowWritesShare = 0.1;
+/** As in etcd, a single write that takes longer than this triggers a warning. */
+const verySlowMs = 1_000;
+
+const slowDiskAdvice =
+  "look for other processes that write to this disk, and for work that fills libuv's thread pool in this one; if the disk stays slow, move --wal-dir or replace this member";
+
+interface DiskLatency {
+  readonly latency: WriteStats;
+  /** Elapsed time of the write in progress. */
+  readonly hangsMs: number;
+  /** Whether the whole process stalled recently, which also delays individual writes. */
+  readonly wasPaused: boolean;
+  /** Number of brief process stalls. Each may have inflated the measured latency of one write. */
+  readonly delays: number;
+  /** Only the leader's disk delays every write; a single slow follower delays none. */
+  readonly isLeader: boolean;
+}
 
 export class HealthMonitor {
   readonly #options: HealthMonitorOptions;
@@ -148,4 +197,79 @@ const clockMetric = {
 
 function nameOf({ name, peerURLs }: Member): string {
   return name || peerURLs.join();
+}
+
+/**
+ * Warns about clock skew between members. kvd does not depend on synchronized clocks, but
+ * certificates, signed tokens and log correlation do.
+ */
+export function clockDifference(known: readonly OtherClock[]): Problem | undefined {
+  const far = known.filter(({ aheadMs }) => Math.abs(aheadMs) > clockSkewMsMax).sort((a, b) => a.aheadMs - b.aheadMs);
+  const middle = far[Math.floor(far.length / 2)];
+  if (middle === undefined) return undefined;
+  const names = far.map(({ name }) => name).join(', ');
+  // If most peers differ, the local clock is the outlier.
+  if (known.length > 1 && far.length > known.length / 2) {
+    const advice = 'check time synchronization on this host';
+    const facts = { aheadSeconds: seconds(-middle.aheadMs), others: names, advice };
+    return { level: 'warn', message: 'the clock of this host differs from those of the other members', facts };
+  }
+  const advice = 'check time synchronization on that host';
+  const facts = { member: names, aheadSeconds: seconds(middle.aheadMs), advice };
+  return { level: 'warn', message: 'the clock of another member differs from that of this host', facts };
+}
+
+/** Explains why there is no leader and suggests a remedy. */
+export function missingLeader({ forMs, others, hasVote }: Leaderless): Problem | undefined {
+  if (forMs < leaderlessGraceMs) return undefined;
+  const missing = others.filter(({ outage }) => outage !== undefined);
+  const voters = others.length + Number(hasVote);
+  const reached = voters - missing.length;
+  const needed = Math.floor(voters / 2) + 1;
+  const unreachable = missing.map(({ name, outage }) => (!outage ? name : `${name} (${outage})`)).join(', ');
+  const facts = { forMs: Math.round(forMs), reached, needed, unreachable };
+  if (reached >= needed) {
+    if (forMs < silenceMs) return undefined;
+    const message = 'no leader, so writes are blocked, although a quorum of members is connected';
+    return { level: 'error', message, facts, repeatMs: leaderlessRepeatMs };
+  }
+  const message = 'no leader, so writes are blocked: this member cannot reach a quorum';
+  return { level: 'error', message, facts: { ...facts, advice: adviceFor(missing) }, repeatMs: leaderlessRepeatMs };
+}
+
+/**
+ * Returns a problem if WAL writes are slow. While the measurements are inconclusive, keeps the
+ * previous problem, `before`, with updated figures.
+ */
+export function slowDisk(
+  { latency, hangsMs, wasPaused, delays, isLeader }: DiskLatency,
+  before?: Problem,
+): Problem | undefined {
+  const { writes, tookMs } = latency;
+  const slow = Math.max(0, latency.slow - delays);
+  const longestMs = Math.round(Math.max(latency.longestMs, hangsMs));
+  const averageMs = Math.round(tookMs / Math.max(writes, 1));
+  const facts = { slowWrites: slow, writes, averageMs, longestMs, advice: slowDiskAdvice };
+  if (hangsMs > 10 * verySlowMs && !wasPaused) {
+    return { level: 'error', message: 'the WAL disk is stalled: a write is not completing', facts };
+  }
+  const isMany = (count: number): boolean => count >= slowWritesMin && count >= slowWritesShare * writes;
+  if (isMany(slow) || (longestMs > verySlowMs && !wasPaused)) {
+    const message = `the WAL disk is slow${isLeader ? ', which delays every write' : ''}`;
+    return { level: 'warn', message, facts };
+  }
+  const isUncertain = isMany(latency.slow) || longestMs > verySlowMs;
+  return isUncertain && before !== undefined ? { ...before, facts: { ...facts, slowWrites: latency.slow } } : undefined;
+}
+
+function adviceFor(missing: readonly Voter[]): string {
+  // A new learner knows no voters until a leader has sent it the member list.
+  if (missing.length === 0) return "check that the cluster has a leader, and that it can reach this member's peer URL";
+  return missing.every(({ outage }) => outage?.includes(unresolved))
+    ? 'fix DNS resolution on this host, or the host names in the peer URLs'
+    : 'start the missing members, or restore network connectivity to them';
+}
+
+function seconds(ms: number): number {
+  return Math.round(ms / 100) / 10;
 }

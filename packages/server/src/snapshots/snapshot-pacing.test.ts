@@ -3,9 +3,9 @@ import { type LogFields, type Logger, type MetricSpec, silentLogger, silentMeter
 import { ManualClock } from '@quorate/base/testing';
 import { Message, Status } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import type { SnapshotChunks } from '../peers/peer-transport.ts';
-import { SnapshotPacing } from './snapshot-pacing.ts';
+import { SnapshotPacing, slowestRate, TransferRate } from './snapshot-pacing.ts';
 
 const message = Message.create({ from: 1n, to: 2n });
 const state = { sizeInUseBytes: () => 1_000_000 } as Backend;
@@ -146,4 +146,33 @@ test('closes the view if the transport never reads the snapshot', async () => {
   const { transfer, views } = setUp(0, [1], false);
   await expect(transfer.send(message, state, hooks)).rejects.toThrow('not connected');
   expect(views.closed).toBe(1);
+});
+
+describe('TransferRate', () => {
+  test('raises the rate while WAL writes are fast, and lowers it as soon as they are slow', () => {
+    const rate = new TransferRate(0, { writes: 0, tookMs: 0 });
+    const after = (fromMs: number, toMs: number, syncingMs: number): number => {
+      let last = 0;
+      for (let nowMs = fromMs; nowMs < toMs; nowMs += 10) last = rate.next(nowMs, syncingMs);
+      return last;
+    };
+    expect(rate.next(0, 0)).toBe(slowestRate);
+    const quick = after(10, 2_000, 5);
+    expect(quick).toBeGreaterThan(10 * slowestRate);
+    expect(after(2_000, 2_300, 60)).toBeLessThan(quick / 2);
+    expect(after(2_300, 10_000, 60)).toBe(slowestRate);
+  });
+
+  test.each([
+    { usualMs: 0.1, syncingMs: 4, isSlow: false },
+    { usualMs: 0.4, syncingMs: 7, isSlow: true },
+    { usualMs: 2, syncingMs: 25, isSlow: false },
+    { usualMs: 10, syncingMs: 45, isSlow: true },
+  ])(
+    'with a usual WAL latency of $usualMs ms, a write of $syncingMs ms is slow: $isSlow',
+    ({ usualMs, syncingMs, isSlow }) => {
+      const rate = new TransferRate(0, { writes: 1_000, tookMs: 1_000 * usualMs });
+      expect(rate.next(100, syncingMs) === slowestRate).toBe(isSlow);
+    },
+  );
 });

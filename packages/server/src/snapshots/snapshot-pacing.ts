@@ -4,7 +4,6 @@
  * snapshot at a time. Both sides export metrics and log progress every few seconds, so that an
  * operator can see that the transfer is advancing.
  */
-
 import type { Backend } from '@quorate/backend';
 import {
   type Clock,
@@ -20,11 +19,10 @@ import {
 } from '@quorate/base';
 import { type Message, Status } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
-import type { Wal } from '@quorate/wal';
+import type { Wal, WriteStats } from '@quorate/wal';
 import type { SendHooks } from '../consensus/replicated-state-machine.ts';
 import type { PeerTransport, SnapshotChunks, SnapshotStream } from '../peers/peer-transport.ts';
 import type { Snapshotter } from './snapshotter.ts';
-import { TransferRate } from './transfer-rate.ts';
 
 export interface SnapshotPacingOptions {
   readonly clock: Clock;
@@ -52,6 +50,18 @@ interface Progress {
   bytes: number;
   loggedMs: number;
 }
+
+/** Minimum rate in bytes/s. The receiver must outpace ongoing writes even on slow disks. */
+export const slowestRate: number = 20 * 1024 * 1024;
+const fastestRate = 1024 * 1024 * 1024;
+/**
+ * A WAL write indicates disk contention if it takes `timesBaseline` times the average from before
+ * the transfer, clamped to these bounds.
+ */
+const slowSync = { timesBaseline: 15, msMin: 5, msMax: 40 } as const;
+/** Interval between rate adjustments. */
+const adjustIntervalMs = 100;
+const rateChange = { up: 1.15, down: 0.6 } as const;
 
 export class SnapshotPacing {
   readonly #options: SnapshotPacingOptions;
@@ -191,6 +201,41 @@ async function* whileWanted(chunks: SnapshotChunks, isWanted: () => boolean): As
   for await (const chunk of chunks) {
     if (!isWanted()) throw new Error('the leader changed');
     yield chunk;
+  }
+}
+
+/**
+ * Adapts the snapshot send rate when no limit is configured: the rate grows as long as local WAL
+ * writes stay near their usual latency. The receiver may share a disk, network or CPU with members
+ * that serve clients.
+ */
+export class TransferRate {
+  readonly #slowSyncMs: number;
+  #bytesPerSecond = slowestRate;
+  #adjustedMs: number;
+  #isStrained = false;
+
+  /** `baseline` holds the WAL write statistics from before the transfer. */
+  constructor(nowMs: number, baseline: Pick<WriteStats, 'writes' | 'tookMs'>) {
+    const { timesBaseline, msMin, msMax } = slowSync;
+    const slowMs = baseline.writes === 0 ? msMax : (timesBaseline * baseline.tookMs) / baseline.writes;
+    this.#slowSyncMs = Math.min(msMax, Math.max(msMin, slowMs));
+    this.#adjustedMs = nowMs;
+  }
+
+  /**
+   * Returns the rate in bytes/s, given that the current WAL write has taken `syncingMs` so far.
+   * Call it for every chunk.
+   */
+  next(nowMs: number, syncingMs: number): number {
+    this.#isStrained ||= syncingMs > this.#slowSyncMs;
+    if (nowMs - this.#adjustedMs >= adjustIntervalMs) {
+      const wanted = this.#bytesPerSecond * (this.#isStrained ? rateChange.down : rateChange.up);
+      this.#bytesPerSecond = Math.min(fastestRate, Math.max(slowestRate, wanted));
+      this.#adjustedMs = nowMs;
+      this.#isStrained = false;
+    }
+    return this.#bytesPerSecond;
   }
 }
 

@@ -1,6 +1,6 @@
 import { type Logger, silentLogger } from '@quorate/base';
 import { expect, test } from 'vitest';
-import { ElectionLog } from './election-log.ts';
+import { ElectionLog } from './consensus.ts';
 
 test('logs repeated election messages only once until the leader changes', () => {
   const lines: string[] = [];
