@@ -4,10 +4,15 @@
  *
  * They also ignore a test runner's fake timers, so a member or client keeps running in such a test.
  */
+
+import { performance } from 'node:perf_hooks';
 import { hrtime } from 'node:process';
 import { clearImmediate, clearTimeout, setImmediate, setTimeout } from 'node:timers';
+import { runInNewContext } from 'node:vm';
 import type { Clock, Timer } from '../clock.ts';
-import { monotonicSource, wallSource } from './time-sources.ts';
+
+/** How long a replaced `Date.now` must return the same time to count as frozen. */
+const frozenMs = 2;
 
 // Captured at load time, because fake timers may replace the module exports as well as the globals.
 const node = { hrtime, setTimeout, clearTimeout, setImmediate, wallMs: wallSource() } as const;
@@ -58,6 +63,29 @@ export function clockOf(timers: Timers): Clock {
       node.setImmediate(fn);
     },
   };
+}
+
+/**
+ * Returns the real `performance.now`, which fake timers shadow with an own property. Jest's
+ * `enableGlobally` and Vitest's setup files enable them before this module is loaded.
+ */
+function monotonicSource(): () => number {
+  const { now } = Object.getPrototypeOf(performance) as Partial<typeof performance>;
+  // Other runtimes may define the method on the object itself.
+  return (now ?? performance.now).bind(performance);
+}
+
+/**
+ * Returns `Date.now`, or the real function if fake timers have frozen it. A replacement that keeps
+ * running is respected, because it deliberately shifts the time of the whole process.
+ */
+function wallSource(): () => number {
+  const { now } = Date;
+  if (/^function now\(\) \{\s*\[native code\]/.test(Function.prototype.toString.call(now))) return now;
+  const seenMs = now();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, frozenMs);
+  // A new context has its own Date, which no test runner has replaced.
+  return now() === seenMs ? (runInNewContext('Date.now') as () => number) : now;
 }
 
 class NodeTimer implements Timer {
