@@ -1,16 +1,16 @@
 /** The details of one queue or schedule: its state, its counts, its last outcome and its jobs. */
 import { type OldestJob, type RunOutcome, scheduleQueuePrefix } from '@quorate/recipes/browser';
 import type { VNode } from 'preact';
-import { ActionButton } from '../components/action.tsx';
+import { type Action, ActionButton } from '../components/action.tsx';
 import { useLiveRequest } from '../components/hooks.ts';
 import { Loaded, Section, Stat, Tag } from '../components/layout.tsx';
 import { Key, Text } from '../components/text.tsx';
 import { type QueueLocation, type QueueSummary, readJob, readSummary } from '../keys/queues.ts';
+import { removeSchedule, requestRun } from '../keys/schedule-changes.ts';
 import { fromText } from '../text/bytes.ts';
 import { clock, count, counted, span, timeZone } from '../text/format.ts';
 import { pause, resumption } from './queue-actions.tsx';
 import { ErrorMessages, Job, Jobs, StackTrace } from './queue-jobs.tsx';
-import { runNow, scheduleRemoval } from './schedule-actions.tsx';
 import { cronOf, lastRunOf, nextRunOf } from './schedule-times.tsx';
 
 const outcomeKinds = { completed: 'good', retrying: 'warning', failed: 'error' } as const;
@@ -179,4 +179,37 @@ function LastOutcome({ outcome }: { readonly outcome: RunOutcome | undefined }):
 
 export function OutcomeTag({ outcome: { status } }: { readonly outcome: RunOutcome }): VNode {
   return <Tag kind={outcomeKinds[status]}>{status}</Tag>;
+}
+
+function runNow(queue: QueueLocation, isPaused: boolean): Action {
+  const note = isPaused ? ' The schedule is paused, so the run waits until you resume it.' : '';
+  return {
+    title: 'Run schedule now',
+    verb: 'Run now',
+    effect: () => (
+      <p>One of the schedule's processes starts an additional run. The scheduled times do not change.{note}</p>
+    ),
+    run: async () => {
+      await requestRun(queue);
+      return `Enqueued a run.${note}`;
+    },
+  };
+}
+
+function scheduleRemoval(queue: QueueLocation): Action {
+  return {
+    title: 'Remove schedule',
+    verb: 'Remove schedule',
+    isDestructive: true,
+    effect: () => (
+      <p>
+        This deletes the schedule with its last outcome and any unfinished run. If a process declares it again, it does
+        not make up for missed times.
+      </p>
+    ),
+    run: async () => {
+      await removeSchedule(queue);
+      return 'Removed the schedule.';
+    },
+  };
 }
