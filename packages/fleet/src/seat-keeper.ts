@@ -3,11 +3,11 @@
  * seat-rules.ts one at a time. Every step and every confirmed response follows a linearizable read,
  * so a leader without a quorum changes nothing and confirms nothing.
  */
-
-import { formatId, type MemberId, noMember } from '@quorate/base';
+import { type Backoff, backoffDelayMs, type Clock, formatId, type MemberId, noMember } from '@quorate/base';
 import {
   type AddressBook,
   type Automation,
+  addressOf,
   descendsFrom,
   type FleetSettings,
   type FoundReplica,
@@ -25,7 +25,6 @@ import {
 import { caughtUp, type PeerIdentity, requestTimeoutMs, sortedPeerUrls } from '@quorate/server';
 import { fleetStatusOf, keepsQuorum, seatlessInfoOf } from './fleet-status.ts';
 import { type Health, MemberHealth } from './member-health.ts';
-import { ReplacementBackoff } from './replacement-backoff.ts';
 import {
   type Candidate,
   hasFailed,
@@ -51,6 +50,11 @@ interface Report extends PeerSeatRequest {
   /** Since when the replica has been reporting without a gap or a restart. */
   readonly sinceMs: number;
 }
+
+/** The longest replacement backoff, in multiples of the first. */
+const backoffFactorMax = 16;
+/** An address is forgotten after this many of the longest delays without a failure. */
+const rememberedDelays = 8;
 
 export class SeatKeeper implements SeatedMember {
   readonly identity: PeerIdentity;
@@ -346,5 +350,37 @@ export class SeatKeeper implements SeatedMember {
 
   #isRecent(atMs: number): boolean {
     return this.#options.runtime.clock.nowMs() - atMs < reportTtlMs;
+  }
+}
+
+/**
+ * Remembers the addresses whose members had to be replaced. The only spare of a zone would
+ * otherwise get the seat again and again, even if it cannot be dialed or has a bad disk.
+ */
+export class ReplacementBackoff {
+  readonly #clock: Pick<Clock, 'nowMs'>;
+  readonly #backoff: Backoff;
+  readonly #failures = new Map<string, { readonly count: number; readonly atMs: number }>();
+
+  constructor(clock: Pick<Clock, 'nowMs'>, initialMs: number) {
+    this.#clock = clock;
+    this.#backoff = { initialMs, maxMs: backoffFactorMax * initialMs };
+  }
+
+  /** Records that the member at these URLs was removed while it was absent. */
+  failed(peerUrls: readonly string[]): void {
+    const nowMs = this.#clock.nowMs();
+    for (const [address, { atMs }] of this.#failures)
+      if (nowMs - atMs >= rememberedDelays * this.#backoff.maxMs) this.#failures.delete(address);
+    for (const address of new Set(peerUrls.map(addressOf)))
+      this.#failures.set(address, { count: (this.#failures.get(address)?.count ?? 0) + 1, atMs: nowMs });
+  }
+
+  isBackingOff(peerUrls: readonly string[]): boolean {
+    return peerUrls.some((url) => {
+      const failure = this.#failures.get(addressOf(url));
+      if (failure === undefined) return false;
+      return this.#clock.nowMs() - failure.atMs < backoffDelayMs(this.#backoff, failure.count - 1);
+    });
   }
 }

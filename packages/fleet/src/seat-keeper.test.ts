@@ -1,6 +1,6 @@
 import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
-import { ReplacementBackoff } from './replacement-backoff.ts';
+import { ReplacementBackoff } from './seat-keeper.ts';
 
 test('doubles the delay of an address with each failure, up to a limit, and forgets it in time', () => {
   const clock = new ManualClock();
