@@ -3,7 +3,7 @@ import type { Bug } from '../bug.ts';
 
 const publisher = 'packages/server/src/consensus/index-publisher.ts';
 const cache = 'packages/server/src/services/read-cache.ts';
-const threadCache = 'packages/quorate/src/replicas/thread/thread-read-cache.ts';
+const threadCache = 'packages/quorate/src/replicas/thread/thread-channel.ts';
 const feed = 'packages/server/src/consensus/change-feed.ts';
 const common = { violates: 'safety', needsLocalReads: true } as const;
 

@@ -1,12 +1,19 @@
 /** Runs a replica in this thread for the application in another: starts it, reports on it and closes it. */
-import type { Clock, Logger, Timer } from '@quorate/base';
+import type { Clock, LogFields, Logger, Timer } from '@quorate/base';
 import type { Replica, ReplicaStatus } from '@quorate/fleet';
 import { MemberChannel } from '@quorate/server';
 import { CallRelay } from './call-relay.ts';
 import { copyError, type ErrorCopy } from './error-copy.ts';
 import { type Batch, type BatchPort, FrameKind, FrameReader, FrameWriter } from './frames.ts';
-import { LogRelay } from './log-relay.ts';
-import type { ApplicationEvent, LogName, ReadCacheMemory, ReplicaState, ThreadEvent } from './protocol.ts';
+import type {
+  ApplicationEvent,
+  LogEvent,
+  LogLevel,
+  LogName,
+  ReadCacheMemory,
+  ReplicaState,
+  ThreadEvent,
+} from './protocol.ts';
 
 /** The application, as the thread sees it. */
 export interface ApplicationPort extends BatchPort {
@@ -39,6 +46,9 @@ export interface ThreadHostOptions {
 const pollIntervalMs = 100;
 /** An unchanged state is sent this often, so that each side learns whether the other responds. */
 const heartbeatMs = 500;
+
+/** Unread log messages beyond which each level is dropped. */
+export const unreadLogsMax: Readonly<Record<LogLevel, number>> = { debug: 500, info: 500, warn: 1_000, error: 1_500 };
 
 export class ThreadHost {
   readonly #options: ThreadHostOptions;
@@ -171,6 +181,52 @@ export class ThreadHost {
 
   #emit(event: ThreadEvent): void {
     this.#writer.writeValue(FrameKind.event, 0, event);
+  }
+}
+
+/** Passes a member's log to the application's thread, and drops messages while that is far behind. */
+class LogRelay {
+  readonly #send: (event: LogEvent) => void;
+  readonly #isVerbose: boolean;
+  #unread = 0;
+  #dropped = 0;
+
+  /** Without `isVerbose`, only warnings and errors are sent. */
+  constructor(send: (event: LogEvent) => void, isVerbose: boolean) {
+    this.#send = send;
+    this.#isVerbose = isVerbose;
+  }
+
+  logger(name: LogName, always?: LogFields): Logger {
+    const to = (level: LogLevel) => (message: string, fields?: LogFields) => {
+      if (this.#isVerbose || level === 'warn' || level === 'error')
+        this.#log({
+          type: 'log',
+          name,
+          level,
+          message,
+          fields: always === undefined ? fields : { ...always, ...fields },
+        });
+    };
+    const more = (fields: LogFields): Logger => this.logger(name, { ...always, ...fields });
+    return { debug: to('debug'), info: to('info'), warn: to('warn'), error: to('error'), with: more };
+  }
+
+  /** Records that the application has read one message. */
+  acknowledge(): void {
+    if (--this.#unread > 0 || this.#dropped === 0) return;
+    const count = this.#dropped;
+    this.#dropped = 0;
+    this.logger('notices').warn('dropped log messages while the event loop of the application was blocked', { count });
+  }
+
+  #log(event: LogEvent): void {
+    if (this.#unread >= unreadLogsMax[event.level]) {
+      this.#dropped++;
+      return;
+    }
+    this.#unread++;
+    this.#send(event);
   }
 }
 

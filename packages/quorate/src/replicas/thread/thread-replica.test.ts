@@ -10,10 +10,9 @@ import type { Reply, ServerCall, ServerStream, ServiceMethod } from '@quorate/rp
 import { MemberChannel, MemberMemory, rawMethod } from '@quorate/server';
 import { describe, expect, test, vi } from 'vitest';
 import type { Batch } from './frames.ts';
-import { unreadLogsMax } from './log-relay.ts';
 import { streamWindowBytes } from './protocol.ts';
 import { writeWindowBytes } from './thread-channel.ts';
-import { type HostContext, ThreadHost } from './thread-host.ts';
+import { type HostContext, ThreadHost, unreadLogsMax } from './thread-host.ts';
 import { type ThreadListener, ThreadReplica } from './thread-replica.ts';
 
 const putPath = services.kv.methods.put.path;

@@ -2,7 +2,17 @@
  * The application's side of a replica that runs in a worker thread. The caller holds the lock of
  * the data directory, which therefore outlives the thread. See docs/internals/member-thread.md.
  */
-import { type Clock, Deferred, FatalError, microtask, unlessAborted, unreachable } from '@quorate/base';
+import {
+  type Clock,
+  Deferred,
+  FatalError,
+  type Logger,
+  microtask,
+  Problems,
+  type Timer,
+  unlessAborted,
+  unreachable,
+} from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import type { LeaveMode, Replica, ReplicaStatus } from '@quorate/fleet';
 import { StartError } from '@quorate/server';
@@ -11,7 +21,6 @@ import { type Batch, type BatchPort, FrameKind, FrameReader, FrameWriter } from 
 import type { ApplicationEvent, Operation, ReplicaState, ThreadEvent } from './protocol.ts';
 import { ThreadChannel } from './thread-channel.ts';
 import type { HostContext } from './thread-host.ts';
-import { ThreadWatchdog } from './thread-watchdog.ts';
 
 /** The thread, as the application sees it. It keeps the process alive. */
 export interface MemberThread extends BatchPort {
@@ -35,6 +44,21 @@ export interface ThreadReplicaOptions extends Omit<HostContext, 'applicationStal
   readonly memoryLimitBytes?: number | undefined;
   readonly startThread: (listener: ThreadListener) => MemberThread;
 }
+
+interface ThreadWatchdogOptions {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Returns whether a debugger can attach, and so may have paused the thread. */
+  readonly isInspected: () => boolean;
+}
+
+/** A responsive thread sends its state more often than this. */
+const tickMs = 1_000;
+/** Ticks without a batch that are tolerated. A starting thread also has to load its modules and open the store. */
+const silentTicksMax = { starting: 60, running: 5 } as const;
+
+const stalledMessage = "the member's thread is not responding, so calls wait: check the disk and the CPU load";
+const stalledSolution = "the member's thread is responding again";
 
 export class ThreadReplica implements Replica, ThreadListener {
   readonly channel: ThreadChannel;
@@ -197,4 +221,48 @@ export class ThreadReplica implements Replica, ThreadListener {
   #emit(event: ApplicationEvent): void {
     this.#writer.writeValue(FrameKind.event, 0, event);
   }
+}
+
+/**
+ * Detects and reports a member's thread that has stopped responding. It counts its own ticks instead
+ * of elapsed time, so a blocked application or a suspended process adds one tick, however long it lasts.
+ */
+export class ThreadWatchdog {
+  phase: keyof typeof silentTicksMax = 'starting';
+  readonly #options: ThreadWatchdogOptions;
+  readonly #problems: Problems;
+  #silentTicks = 0;
+  #timer: Timer;
+
+  constructor(options: ThreadWatchdogOptions) {
+    this.#options = options;
+    this.#problems = new Problems(options);
+    this.#timer = options.clock.after(tickMs, this.#tick);
+  }
+
+  get isStalled(): boolean {
+    return this.#silentTicks > silentTicksMax[this.phase];
+  }
+
+  /** Records that a batch has arrived. */
+  reset(): void {
+    this.#silentTicks = 0;
+  }
+
+  stop(): void {
+    this.#timer.cancel();
+  }
+
+  readonly #tick = (): void => {
+    const { clock, isInspected } = this.#options;
+    this.#timer = clock.after(tickMs, this.#tick);
+    const facts = { silentMs: this.#silentTicks++ * tickMs };
+    const isReported = this.isStalled && !isInspected();
+    this.#problems.report(
+      'thread',
+      isReported
+        ? { level: 'warn', message: stalledMessage, solution: stalledSolution, facts, repeatMs: 60_000 }
+        : undefined,
+    );
+  };
 }

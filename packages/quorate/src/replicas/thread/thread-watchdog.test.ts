@@ -1,7 +1,7 @@
 import { type Clock, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { expect, test, vi } from 'vitest';
-import { ThreadWatchdog } from './thread-watchdog.ts';
+import { ThreadWatchdog } from './thread-replica.ts';
 
 test('does not blame the thread for a blocked application or a suspended process', async () => {
   const base = new ManualClock();
