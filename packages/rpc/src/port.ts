@@ -7,10 +7,12 @@
  * This module intercepts its connections.
  */
 import { once } from 'node:events';
+import { lstat, stat, unlink } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
-import type { AddressInfo, ListenOptions, Socket } from 'node:net';
-import type { Clock, Counter, Logger } from '@quorate/base';
-import { Deferred } from '@quorate/base';
+import { type AddressInfo, connect, type ListenOptions, type Socket } from 'node:net';
+import { platform } from 'node:os';
+import { dirname } from 'node:path';
+import { type Clock, type Counter, Deferred, type Logger } from '@quorate/base';
 import { clientReserve, DescriptorGuard } from './descriptor-guard.ts';
 import { h2Limits } from './h2/connection-limits.ts';
 import { serveH2 } from './h2/grpc-server.ts';
@@ -20,7 +22,6 @@ import { ListenError } from './listen-error.ts';
 import { type RpcTransport, serveDefaults } from './server-options.ts';
 import type { TlsSettings } from './tls/settings.ts';
 import { TlsAcceptor } from './tls/tls-acceptor.ts';
-import { prepareSocketPath } from './unix-socket.ts';
 
 const preface = Buffer.from('PRI * HTTP/2.0', 'latin1');
 
@@ -67,6 +68,9 @@ export interface PortServices {
   /** Handles WebSocket upgrades. Without it, they are treated as ordinary requests. */
   readonly webSocket?: WebSocketListener | undefined;
 }
+
+/** Maximum length of a socket path (unix(7)). Node.js silently truncates longer ones. */
+const pathBytesMax = { linux: 107, others: 103 };
 
 /** A listening port. */
 export class Port {
@@ -318,6 +322,36 @@ export function protocolOf(head: Buffer): 'http1' | 'http2' | undefined {
   const count = Math.min(head.length, preface.length);
   if (head.compare(preface, 0, count, 0, count) !== 0) return 'http1';
   return count === preface.length ? 'http2' : undefined;
+}
+
+/**
+ * Removes a stale socket left at `path` by a killed process. Resolves to an error message for
+ * problems that Node.js would not report clearly.
+ */
+export async function prepareSocketPath(
+  path: string,
+  system: NodeJS.Platform = platform(),
+): Promise<string | undefined> {
+  if (system === 'win32') return 'Node.js has no Unix sockets on Windows; listen on 127.0.0.1';
+  const bytesMax = system === 'linux' ? pathBytesMax.linux : pathBytesMax.others;
+  if (Buffer.byteLength(path) > bytesMax) return `the path is longer than ${bytesMax} bytes`;
+  // Node.js reports a missing directory as a permission error.
+  const directory = await stat(dirname(path)).catch((error: NodeJS.ErrnoException) => error);
+  if (directory instanceof Error && directory.code === 'ENOENT') return 'no such file or directory';
+  const found = await lstat(path).catch(() => undefined);
+  if (found?.isSocket() === true && (await isDead(path))) await unlink(path).catch(() => {});
+  return undefined;
+}
+
+function isDead(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(path);
+    socket.once('error', (error: NodeJS.ErrnoException) => resolve(error.code === 'ECONNREFUSED'));
+    socket.once('connect', () => {
+      socket.destroy();
+      resolve(false);
+    });
+  });
 }
 
 async function resolveHost(host: string, name: string): Promise<string> {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { prepareSocketPath } from './unix-socket.ts';
+import { prepareSocketPath } from './port.ts';
 
 test('explains why a socket path is unsupported on the platform', async () => {
   const path = `/tmp/${'x'.repeat(99)}`;

@@ -7,13 +7,11 @@
  * passing callbacks.
  */
 import type { IdTable } from '@quorate/base';
-import { ClosedStreams } from './closed-streams.ts';
 import type { ConnectionFrames, ConnectionHost } from './connection-frames.ts';
 import { FloodGuard, type H2Limits, idleFlood } from './connection-limits.ts';
 import type { FrameSink } from './frame-reader.ts';
 import { ErrorCode, Flag, FrameType, frameBytesDefault, readUint31, readUint32, windowLimit } from './frames.ts';
 import { ConnectionError, protocolError, StreamError } from './h2-errors.ts';
-import { HeaderBlock } from './header-block.ts';
 import type { Stream } from './stream.ts';
 
 /** A stream that receives frames. Both methods may throw StreamError. */
@@ -41,6 +39,15 @@ const priorityBytes = 5;
  * keepalive ping waits behind its data, so it needs another sign of life.
  */
 const replenishIntervalMs = 1_000;
+
+type Closed = 'byUs' | 'byPeer' | 'normally' | 'skipped' | 'forgotten';
+
+const closedStreamsMax = 1_024;
+/**
+ * Maximum number of recorded gaps in stream ids. No known client skips ids. Streams in further gaps
+ * are treated as closed normally.
+ */
+const gapsMax = 16;
 
 export abstract class StreamFrames<C extends FramedStream, Host extends StreamHost<C>> implements FrameSink {
   protected readonly host: Host;
@@ -262,6 +269,78 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
     control.windowUpdate(0, this.receivedBytes);
     this.receivedBytes = 0;
     this.replenishedMs = nowMs;
+  }
+}
+
+/**
+ * Records why streams were closed, to decide how to handle late frames (RFC 9113, 5.1). After a
+ * local reset or an early response, frames in flight are ignored. After a reset by the peer, they
+ * are an error. Stream ids that a client skipped are implicitly closed (5.1.1). The history is
+ * bounded, and frames for forgotten streams are ignored.
+ */
+class ClosedStreams {
+  private readonly reasons = new Map<number, 'byUs' | 'byPeer'>();
+  /** Streams up to this id may have been evicted. */
+  private forgottenTo = 0;
+  private readonly gaps: { readonly after: number; readonly before: number }[] = [];
+
+  add(id: number, reason: 'byUs' | 'byPeer'): void {
+    this.reasons.set(id, reason);
+    if (this.reasons.size <= closedStreamsMax) return;
+    // A Map iterates in insertion order, so the first key is the oldest.
+    for (const oldest of this.reasons.keys()) {
+      this.reasons.delete(oldest);
+      this.forgottenTo = Math.max(this.forgottenTo, oldest);
+      return;
+    }
+  }
+
+  /** Records that the stream ids between `after` and `before` were skipped. */
+  skip(after: number, before: number): void {
+    if (this.gaps.length < gapsMax) this.gaps.push({ after, before });
+  }
+
+  /** Returns why a stream is closed. `id` must not exceed the last opened stream id. */
+  reason(id: number): Closed {
+    const reason = this.reasons.get(id);
+    if (reason !== undefined) return reason;
+    if (this.gaps.some(({ after, before }) => id > after && id < before)) return 'skipped';
+    return id <= this.forgottenTo ? 'forgotten' : 'normally';
+  }
+}
+
+/** Reassembles a header block from a HEADERS frame and its CONTINUATION frames. */
+class HeaderBlock {
+  readonly streamId: number;
+  /** Whether the HEADERS frame had END_STREAM. */
+  readonly endStream: boolean;
+  private readonly limits: H2Limits;
+  private readonly parts: Buffer[];
+  private sizeBytes: number;
+
+  constructor(streamId: number, endStream: boolean, first: Buffer, limits: H2Limits) {
+    this.streamId = streamId;
+    this.endStream = endStream;
+    this.limits = limits;
+    this.parts = [first];
+    this.sizeBytes = first.length;
+  }
+
+  /**
+   * Appends a fragment. Exceeding a limit throws ConnectionError, because skipping a block would
+   * desynchronize HPACK.
+   */
+  add(part: Buffer): void {
+    this.parts.push(part);
+    this.sizeBytes += part.length;
+    if (this.parts.length > this.limits.continuationsMax || this.sizeBytes > this.limits.headerBlockBytesMax) {
+      throw new ConnectionError(ErrorCode.enhanceYourCalm, 'header block too large');
+    }
+  }
+
+  /** Returns the complete block. */
+  bytes(): Buffer {
+    return Buffer.concat(this.parts);
   }
 }
 

@@ -2,7 +2,10 @@
  * The client side of an HTTP/2 connection, built from the same components as the server. All frames
  * of a socket read are handled together, and output is batched into one write per tick.
  */
-import { isIP, type Socket } from 'node:net';
+
+import { request } from 'node:http';
+import { isIP, isIPv6, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import { IdTable, microtask, type Timer } from '@quorate/base';
 import { orderedWritePaths, Status } from '@quorate/proto';
 import type {
@@ -10,6 +13,7 @@ import type {
   CallListener,
   ConnectOptions,
   NewConnection,
+  ProxyAddress,
   RpcCall,
   RpcCallOptions,
   RpcConnection,
@@ -32,13 +36,20 @@ import { ClientCall } from './client-call.ts';
 import { type ClientFrameHost, ClientFrames } from './client-frames.ts';
 import { describeProtocol, dial, failureOf } from './dial.ts';
 import { RequestHeaders } from './request-headers.ts';
-import { openTunnel, type TunnelListener } from './tunnel.ts';
 import { UploadQueue } from './upload-queue.ts';
 
 /** Time allowed for the server to read the final frames before the socket is destroyed. */
 const closeGraceMs = 1_000;
 const keepalivePing = Buffer.from('is there');
 const noOptions: RpcCallOptions = {};
+
+/** Receives the outcome of {@link openTunnel}. */
+interface TunnelListener {
+  /** `socket` leads to the server. With TLS, it wraps the socket to the proxy, and closes with it. */
+  tunnelOpened(socket: Socket): void;
+  /** May be called more than once. `reason` never contains the credentials. */
+  tunnelFailed(reason: string): void;
+}
 
 /**
  * Connects to an HTTP/2 server with prior knowledge. Returns without waiting for the connection.
@@ -444,6 +455,36 @@ class ClientConnection implements RpcConnection, ClientFrameHost, TunnelListener
     if (isFirstNotice) this.options.onClosed?.(status.message, this.socketError);
     for (const call of [...this.streams.all(), ...this.uploads.unopened, ...this.waiting]) call.abort(status, end);
   }
+}
+
+/**
+ * Asks the HTTP proxy at the other end of `toProxy` for a tunnel, with a CONNECT request. The proxy
+ * resolves the server's name, and the certificate must match that name. The caller owns `toProxy`, and
+ * limits the time.
+ */
+function openTunnel(
+  toProxy: Socket,
+  { credentials }: ProxyAddress,
+  { host, port, tls }: Pick<ConnectOptions, 'host' | 'port' | 'tls'>,
+  listener: TunnelListener,
+): void {
+  const secure = tls?.connectOptions(host);
+  const target = `${isIPv6(host) ? `[${host}]` : host}:${port}`;
+  const authorization =
+    credentials === undefined ? {} : { 'Proxy-Authorization': `Basic ${Buffer.from(credentials).toString('base64')}` };
+  const headers = { Host: target, ...authorization };
+  const failed = (error: Error): void => listener.tunnelFailed(failureOf(error, 'proxy'));
+  toProxy.on('error', failed);
+  request({ method: 'CONNECT', path: target, headers, createConnection: () => toProxy })
+    .on('error', failed)
+    .on('connect', ({ statusCode = 0 }, _socket, head) => {
+      if (statusCode < 200 || statusCode > 299) return listener.tunnelFailed(`HTTP status ${statusCode}`);
+      toProxy.off('error', failed);
+      // The server's first frames can arrive together with the proxy's response.
+      if (head.length > 0) toProxy.unshift(head);
+      listener.tunnelOpened(secure === undefined ? toProxy : connectTls({ ...secure, socket: toProxy }));
+    })
+    .end();
 }
 
 function unavailable(message: string): RpcStatus {
