@@ -5,21 +5,24 @@
 import { type Clock, type Logger, SimulatedCrash } from '@quorate/base';
 import { parseEndpoint } from '@quorate/client/internal';
 import {
+  type Batch,
   type DurableOptions,
+  hostReplica,
   type OwnerChannel,
   openOn,
   type Platform,
   type Quorate,
+  type StartThread,
   type Storage,
 } from '@quorate/quorate/internal';
 import type { SimProcess } from '../cluster/process.ts';
 import { chance, logUniform } from '../cluster/random.ts';
+import { Pipe } from './pipe.ts';
 import { type AppOptions, nodeLikeClock, SimApp } from './sim-app.ts';
 import { appsOf } from './sim-apps.ts';
 import { type Link, simChannel } from './sim-connection.ts';
 import type { Contender } from './sim-directory.ts';
 import { type Host, type SimPlatformOptions, simPlatform, simStorage } from './sim-platform.ts';
-import { simThreads } from './sim-thread.ts';
 
 export type EmbeddedOptions = Omit<DurableOptions, 'dataDir'>;
 
@@ -243,4 +246,38 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
     };
     return { debug: check, info: check, warn, error: warn };
   }
+}
+
+/**
+ * Runs a member's thread: the production code on both ends of a simulated message port. `thread`
+ * returns the part of the application's process that runs the member, and its platform.
+ */
+function simThreads(
+  { cluster: { scheduler }, random }: Host,
+  application: SimProcess,
+  thread: () => { readonly process: SimProcess; readonly platform: Platform },
+): StartThread {
+  const route = { scheduler, isCut: () => false, delayMs: () => random.below(10) / 50, isPort: true };
+  return (_storage, startup, listener) => {
+    const { process: member, platform } = thread();
+    const [toMember, toApplication] = [new Pipe(route, member), new Pipe(route, application)];
+    const send = (pipe: Pipe, batch: Batch, receive: (copy: Batch) => void): void => {
+      if (!member.alive || !application.alive) return;
+      const copy = structuredClone(batch);
+      pipe.send(() => receive(copy));
+    };
+    let host: ReturnType<typeof hostReplica>;
+    toMember.send(() => {
+      host = hostReplica(platform, structuredClone(startup), {
+        post: (batch) => send(toApplication, batch, (copy) => listener.receive(copy)),
+        afterTurn: platform.clock.soon,
+      });
+    });
+    return {
+      post: (batch) => send(toMember, batch, (copy) => host.receive(copy)),
+      unref: () => {},
+      isInspected: () => false,
+      terminate: () => application.later(1 + random.below(10), () => {}),
+    };
+  };
 }

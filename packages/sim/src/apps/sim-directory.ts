@@ -5,13 +5,13 @@
 import { type Clock, type Random, sleep } from '@quorate/base';
 import type { DirectorySocket } from '@quorate/quorate/internal';
 import type { ServiceMethod } from '@quorate/rpc';
+import type { ChangeFile, ChangeFileReader } from '@quorate/server';
 import { SimProcess } from '../cluster/process.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Program, ProgramHost, SimMember } from '../cluster/sim-member.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { ClientPort } from './client-port.ts';
-import { SimChangeFiles } from './sim-change-files.ts';
 
 /** A process that wants the lock, and how the faults of its member affect it. */
 export interface Contender {
@@ -111,6 +111,54 @@ export class SimDirectory {
         return new Promise((resolve) => host.process.onDeath(resolve));
       },
     };
+  }
+}
+
+/** The change files of a shared directory, on a disk that sometimes rejects them. */
+class SimChangeFiles {
+  readonly #random: Random;
+  /** The contents of the files that have a path. */
+  readonly #files = new Map<string, { bytes: Buffer }>();
+  #count = 0;
+
+  constructor(random: Random) {
+    this.#random = random;
+  }
+
+  create(): ChangeFile {
+    if (this.#fails(10)) throw new Error('no space left on device');
+    const name = String(++this.#count);
+    const file = { bytes: Buffer.alloc(0) };
+    this.#files.set(name, file);
+    return {
+      name,
+      exists: () => this.#files.has(name),
+      append: (bytes) => {
+        const sizeBytes = this.#fails(100) ? this.#random.below(bytes.length) : bytes.length;
+        file.bytes = Buffer.concat([file.bytes, bytes.subarray(0, sizeBytes)]);
+        if (sizeBytes < bytes.length) throw new Error('no space left on device');
+      },
+      revoke: () => void this.#files.delete(name),
+    };
+  }
+
+  open(name: string): ChangeFileReader | undefined {
+    const file = this.#files.get(name);
+    if (file === undefined) return undefined;
+    return {
+      sizeBytes: () => (this.#files.has(name) ? file.bytes.length : 0),
+      read: (target, position) => file.bytes.copy(target, 0, position) === target.length,
+      close: () => {},
+    };
+  }
+
+  /** Deletes the files, as each attempt to lock the directory does. */
+  remove(): void {
+    this.#files.clear();
+  }
+
+  #fails(oneIn: number): boolean {
+    return this.#random.below(oneIn) === 0;
   }
 }
 

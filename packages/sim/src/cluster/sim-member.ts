@@ -2,7 +2,6 @@
  * One member of a simulated cluster, whose disks persist across restarts. It runs the production
  * Member class; only the Runtime is simulated.
  */
-
 import type { BackendFactory, MemoryBackendFactory } from '@quorate/backend';
 import {
   type CrashPointName,
@@ -17,7 +16,6 @@ import { startMember } from '@quorate/formation';
 import { type Member, type MemberConfig, MemberMemory, type Runtime, StartError } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { Scheduler } from '../scheduler.ts';
-import { Gate } from './gate.ts';
 import { HostClock } from './host-clock.ts';
 import { MemberCalls } from './member-calls.ts';
 import type { OutputChecks } from './output-checks.ts';
@@ -475,6 +473,31 @@ export class SimMember {
           scheduler.report(`the cluster version decreased on ${this.name}`);
       },
     };
+  }
+}
+
+/** Holds callbacks while something is stalled, and runs them in order when it resumes. */
+class Gate {
+  readonly #scheduler: Scheduler;
+  #held: (() => void)[] = [];
+  #isClosed = false;
+
+  constructor(scheduler: Scheduler) {
+    this.#scheduler = scheduler;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  setClosed(isClosed: boolean): void {
+    this.#isClosed = isClosed;
+    if (!isClosed) for (const run of this.#held.splice(0)) this.#scheduler.after(0, () => this.pass(run));
+  }
+
+  pass(run: () => void): void {
+    if (this.#isClosed) this.#held.push(run);
+    else run();
   }
 }
 

@@ -1,10 +1,15 @@
 /** Runs the user's functions once, on a new cluster with a given seed and fault plan. */
+
+import type { EventEmitter } from 'node:events';
+import nodeProcess from 'node:process';
+import { setImmediate } from 'node:timers/promises';
+import { SimulatedCrash } from '@quorate/base';
 import { replaceSystem } from '@quorate/client/internal';
 import { appsOf } from '../apps/sim-apps.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
 import { ClientTriggers } from '../faults/client-triggers.ts';
 import { FaultInjector, type PlannedFault } from '../faults/injector.ts';
-import { EventLivelock } from '../scheduler.ts';
+import { EventLivelock, type Scheduler } from '../scheduler.ts';
 import { EmbeddedMembers } from './embedded-members.ts';
 import { containEscapes, detectEscapes, EscapeError } from './escapes.ts';
 import { type Baseline, typeNamesByKind } from './fault-kinds.ts';
@@ -16,7 +21,6 @@ import { ScriptedFaults } from './scripted-faults.ts';
 import { SharedPromises } from './shared-promises.ts';
 import { compactHistory, compactionLeadMs } from './targeted-faults.ts';
 import { Timeline } from './timeline.ts';
-import { catchUncaught } from './uncaught.ts';
 import { virtualizeGlobals } from './virtual-globals.ts';
 
 export interface RunOptions {
@@ -47,6 +51,9 @@ export interface RunResult extends Baseline {
   readonly busiestSteps: number;
   readonly totalMs: number;
 }
+
+/** Captured before the timers are replaced. */
+const nextTurn = setImmediate;
 
 export class ScenarioRun {
   readonly #settings: Settings;
@@ -224,4 +231,36 @@ export class ScenarioRun {
       members.every(({ isPublished }) => isPublished) && this.#cluster.leaderOf(members) !== undefined;
     return this.#cluster.waitFor(() => (isReady() ? undefined : 'the cluster'), Number.POSITIVE_INFINITY);
   }
+}
+
+/**
+ * Takes the uncaught errors of a run away from Node.js and the test runner. Passes exceptions only to
+ * `scheduler` and rejections to `onRejection`, until the returned function has resolved.
+ */
+function catchUncaught(scheduler: Scheduler, onRejection: (error: unknown) => void): () => Promise<void> {
+  const restores = [
+    replaceListeners('unhandledRejection', (error) => {
+      if (!(error instanceof SimulatedCrash)) onRejection(error);
+    }),
+    replaceListeners('uncaughtException', (error) => {
+      if (!(error instanceof SimulatedCrash)) scheduler.fail(error);
+      // The remaining ticks, including the scheduler's, need another turn of the event loop.
+      outsideProcesses(() => void nextTurn());
+    }),
+  ];
+  return async () => {
+    // Node.js reports unhandled rejections only after the run, which blocks the event loop.
+    await nextTurn();
+    for (const restore of restores) restore();
+  };
+}
+
+function replaceListeners(event: string, replacement: (error: unknown) => void): () => void {
+  const emitter: EventEmitter = nodeProcess;
+  const listeners = emitter.rawListeners(event) as (() => void)[];
+  emitter.removeAllListeners(event).on(event, replacement);
+  return () => {
+    emitter.off(event, replacement);
+    for (const listener of listeners) emitter.on(event, listener);
+  };
 }

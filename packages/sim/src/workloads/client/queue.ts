@@ -20,9 +20,8 @@ import {
 } from '@quorate/recipes/queue';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import { type Actor, ClientWorkload, promptMs, timerSlackMs } from './client-workload.ts';
-import type { KeyChange } from './key-history.ts';
+import type { KeyChange, KeyHistory } from './key-history.ts';
 import { steadyLoad } from './load-shape.ts';
-import { completedPrefix, wrongHistoryStep } from './queue-history.ts';
 import { dataOf, describeCounts, isPaused, QueueIndex, queuePrefix } from './queue-index.ts';
 import { type JobRecord, wrongQueueStep } from './queue-steps.ts';
 import { startStubWorker } from './stub-worker.ts';
@@ -83,6 +82,11 @@ const recoveryMs = 1_000 + 2 * promptMs;
 /** The longest pause between a worker's passes over the history, with three workers and one that is closing. */
 const trimPauseMs = 7_000;
 const longKeepMs = 600_000;
+
+const completedPrefix: string = `${queuePrefix}completed/`;
+const lastPrefix = `${queuePrefix}last-completed/`;
+/** The length of the two inverted numbers that precede the ID in a record's key. */
+const orderLength = 33;
 
 export class Jobs extends ClientWorkload {
   protected override denseStepsLeft = 100;
@@ -594,6 +598,36 @@ export class Jobs extends ClientWorkload {
       !this.#liveWorkers().includes(open!);
     this.expectWithin(trimPauseMs + 2 * promptMs, isTrimmed, 'deleting the oldest completed jobs');
   }
+}
+
+/**
+ * Returns the rule for a queue's completed jobs that the latest revision of `history`, with these
+ * changes, violates.
+ */
+function wrongHistoryStep(
+  history: KeyHistory,
+  changes: readonly KeyChange[],
+  { keepCompletedCount, keepCompletedMs }: QueueOptions,
+  wallMs: number,
+): string | undefined {
+  for (const change of changes.filter(({ key }) => key.startsWith(completedPrefix))) {
+    const name = change.key.slice(completedPrefix.length);
+    const [order, id] = [name.slice(0, orderLength), name.slice(orderLength + 1)];
+    const last = changes.find(({ key }) => key === lastPrefix + id);
+    if (change.value !== undefined) {
+      const job = changes.find(({ key, value }) => key === `${queuePrefix}job/${id}` && value === undefined)?.previous;
+      if (job === undefined || dataOf(job) !== dataOf(change)) return `job ${id} was recorded without completing`;
+      if (last?.value !== order) return `the record of job ${id} cannot be found by its ID`;
+      continue;
+    }
+    if (history.live.get(lastPrefix + id)?.value === order || (last !== undefined && last.previous!.value !== order))
+      return `the record of job ${id} was not deleted together with its own ID`;
+    const newerCount = history.under(completedPrefix).filter(({ key }) => key < change.key).length;
+    const isExpired = keepCompletedMs !== undefined && 9e15 - Number.parseInt(order, 10) + keepCompletedMs <= wallMs;
+    if (!isExpired && (keepCompletedCount === undefined || newerCount < keepCompletedCount))
+      return `the record of job ${id} was deleted early`;
+  }
+  return undefined;
 }
 
 function isSuspect({ value }: KeyChange): boolean {

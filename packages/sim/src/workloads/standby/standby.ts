@@ -3,11 +3,12 @@
  * is checked at all times. Once the cluster has recovered from its faults, the hosts' faults and
  * the operator continue, and every decision is also checked against the manual's rules and times.
  */
-import { services } from '@quorate/proto';
+import { services, type TxnRequest } from '@quorate/proto';
 import { appFaults } from '../../apps/app-faults.ts';
 import { describeMessageFaults, drawMessageFaults, noMessageFaults } from '../../apps/message-faults.ts';
 import type { SimApp } from '../../apps/sim-app.ts';
 import { appsOf } from '../../apps/sim-apps.ts';
+import { getOrInsert } from '../../cluster/maps.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import { operatorActions } from '../../faults/operator-actions.ts';
 import type { Workload, WorkloadContext, WorkloadType } from '../workload.ts';
@@ -15,7 +16,6 @@ import { checkIdle } from './checks/admin-checks.ts';
 import { PolicyChecks, type Reason } from './checks/policy-checks.ts';
 import { failoverDelayMax } from './checks/stored-group.ts';
 import { HostFaults } from './host-faults.ts';
-import { repeatWritesLate } from './late-writes.ts';
 import { drawMember, drawPlan } from './layout.ts';
 import { LibraryNode } from './library-node.ts';
 import type { MemberNode } from './member-node.ts';
@@ -61,6 +61,10 @@ const releasePaths: Partial<Record<Reason, RarePath>> = {
   placement: 'a role moves for a placement rule',
   failure: 'a role moves after a program failure',
 };
+
+const { txn } = services.kv.methods;
+/** Number of recent transactions that are kept for each group. */
+const keptTxnsMax = 12;
 
 class StandbyWorkload implements Workload {
   readonly #site: Site;
@@ -270,4 +274,38 @@ class StandbyWorkload implements Workload {
       this.#every(delayMs, action);
     });
   }
+}
+
+/**
+ * Applies transactions of the members a second time, at a later step of their group. A member retries
+ * after a timeout, so to the cluster this looks like a first attempt that was delayed.
+ *
+ * The policy checks allow no delays, so this ends with the faults.
+ */
+function repeatWritesLate(site: Site, nodes: readonly MemberNode[]): void {
+  const { cluster, scheduler, trace } = site.context;
+  const percent = pick(site.random, [0, 10, 30]);
+  const recentByGroup = new Map<string, { readonly name: string; readonly request: TxnRequest }[]>();
+  for (const { app, group, name } of nodes) {
+    const recent = getOrInsert(recentByGroup, group.stored.name, () => []);
+    app.onRequest = (path, request) => {
+      if (path === txn.path && recent.push({ name, request: request as TxnRequest }) > keptTxnsMax) recent.shift();
+    };
+  }
+  site.onRoleChange = (group) => {
+    const recent = recentByGroup.get(group)!;
+    for (const sent of [...recent]) {
+      if (site.phase !== 'faults' || !chance(site.random, percent)) continue;
+      const { name, request } = sent;
+      // A late write can change a role, so repeating it would start a chain reaction.
+      recent.splice(recent.indexOf(sent), 1);
+      scheduler.after(logUniform(site.random, 1, 300) - 1, () => {
+        const leader = cluster.leader();
+        if (leader === undefined || site.phase !== 'faults') return;
+        trace.add(`an earlier transaction of ${name} arrives late`);
+        site.reached('a transaction arrives late');
+        void cluster.requests.send(leader, txn, request);
+      });
+    }
+  };
 }
