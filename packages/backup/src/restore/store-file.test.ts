@@ -110,8 +110,7 @@ describe("a member's store", { timeout: 60_000 }, () => {
       return bytes;
     };
     // Headers take a small part of a page, so half of the flips are aimed at them.
-    // A flip in a transaction id can select the previous commit, which is a valid state too.
-    const offsets = fc.oneof(fc.nat(159), fc.nat(pageBytes - 1)).filter((offset) => offset !== transactionIdOffset);
+    const offsets = fc.oneof(fc.nat(159), fc.nat(pageBytes - 1));
     const corrupt = fc.oneof(
       fc.tuple(fc.nat(small.store.length / pageBytes - 1), offsets, fc.nat(7)).map((at) => () => flipped(...at)),
       fc.integer({ min: 160, max: small.store.length }).map((length) => () => small.store.subarray(0, length)),

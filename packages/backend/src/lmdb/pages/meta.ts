@@ -17,6 +17,7 @@
  * has its flags at offset 4 and its depth at 6 (2 bytes each). From offset 8, it has the branch,
  * leaf and overflow page counts, the entry count and the root page (8 bytes each).
  */
+import { hasNumber, headerBytes } from './page.ts';
 import type { ReadableFile } from './page-reader.ts';
 import type { ReadAt } from './read-at.ts';
 
@@ -70,7 +71,7 @@ export async function readLmdbMeta(
   if (first === undefined) sink.onProblem(0, 'not an lmdb data file: the first meta page is corrupt');
   if (second === undefined) sink.onProblem(pageSize, 'not an lmdb data file: the second meta page is corrupt');
   if (first !== undefined && second !== undefined) {
-    const contradiction = contradictionOf(first, second);
+    const contradiction = contradictionOf(first, second) ?? (await wrongOrderOf(file, first, second));
     if (contradiction !== undefined) {
       sink.onProblem(0, contradiction);
       return undefined;
@@ -121,6 +122,29 @@ function contradictionOf(first: LmdbMeta, second: LmdbMeta): string | undefined 
     first.pageSize === second.pageSize &&
     first.flags.every((flags, i) => (flags | overlappingSync) === (second.flags[i]! | overlappingSync));
   return isAlike ? undefined : 'the meta pages contradict each other';
+}
+
+/**
+ * Detects a flipped bit that leaves the transaction ids consecutive, but swaps their order. Each page records the
+ * transaction that wrote it, so the root of the seemingly older commit is then one transaction ahead. That cannot
+ * happen otherwise, because a transaction, even an interrupted one, reuses no page of the two commits before it.
+ */
+async function wrongOrderOf(file: ReadableFile, first: LmdbMeta, second: LmdbMeta): Promise<string | undefined> {
+  const newer = newerOf(first, second);
+  const older = newer === first ? second : first;
+  const [newerId, olderId] = [await rootTransactionOf(file, newer), await rootTransactionOf(file, older)];
+  if (newerId === undefined || olderId !== newerId + 1n) return undefined;
+  return (
+    `a meta page has a corrupt transaction id: the ids are ${older.transaction} and ${newer.transaction}, ` +
+    `but their root pages have ${olderId} and ${newerId}`
+  );
+}
+
+/** Returns the id of the transaction that wrote the root of the main tree, or undefined if it cannot be read. */
+async function rootTransactionOf(file: ReadableFile, { main, pageSize }: LmdbMeta): Promise<bigint | undefined> {
+  if (main.root === undefined || main.root * pageSize + headerBytes > (await file.size())) return undefined;
+  const header = await file.read(main.root * pageSize, headerBytes);
+  return hasNumber(header, main.root) ? header.readBigUInt64LE(8) : undefined;
 }
 
 /**

@@ -8,6 +8,7 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { buckets } from '../../buckets.ts';
 import { quietFactory } from '../../testing/quiet-factory.ts';
+import { readLmdbMeta } from './meta.ts';
 import type { ReadableFile } from './page-reader.ts';
 import { assertKnownFileFormat } from './stored-format.ts';
 import { type WalkedRow, walkLmdbFile } from './walk.ts';
@@ -102,6 +103,7 @@ describe('walking a data file without lmdb', slow, () => {
       },
     };
     await assertKnownFileFormat(counted);
+    await readLmdbMeta(counted, { onProblem: () => {} });
     const forFormat = reads;
     reads = new Map();
     await walkLmdbFile(counted, { onRow: () => {}, onProblem: (_, reason) => expect(reason).toBe('') });
@@ -160,17 +162,38 @@ describe('walking a data file without lmdb', slow, () => {
     );
   });
 
-  test('reports any bit flip in a meta page, or finds the current or previous state', async () => {
-    const entries = [0, 4_096].map((base) => Number(whole.readBigUInt64LE(base + 96 + 32)));
-    expect(entries).toContain(written.size);
+  test('reports any bit flip in a meta page, or finds the current state', async () => {
     for (const base of [0, 4_096]) {
       for (let bit = 18 * 8 + (base % 5); bit < 160 * 8; bit += 5) {
         const corrupted = Buffer.from(whole);
         corrupted[base + (bit >> 3)]! ^= 1 << (bit & 7);
         const { rows, problems } = await walk(corrupted);
-        if (problems.length === 0) expect(entries).toContain(rows.length);
+        if (problems.length === 0) expect(rows.length).toBe(written.size);
       }
     }
+  });
+
+  test('reports every flip of a transaction id, but no intact file, also after an empty or interrupted commit', async () => {
+    const store = await quietFactory(directory).open('commits');
+    let before = readFileSync(join(directory, 'commits'));
+    for (let i = 0; i < 24; i++) {
+      if (i % 6 < 4) store.put(buckets.key, `${i % 7}`, Buffer.alloc((i % 3) * 3_000, i));
+      else if (i % 6 === 4) store.remove(buckets.key, 'missing');
+      await store.commit().durable;
+      const bytes = readFileSync(join(directory, 'commits'));
+      const interrupted = Buffer.concat([before.subarray(0, 8_192), bytes.subarray(8_192)]);
+      expect([(await walk(bytes)).problems, (await walk(interrupted)).problems]).toEqual([[], []]);
+      // Only the two lowest bits can leave the ids consecutive.
+      for (const [base, mask] of [0, 4_096].flatMap((base) => [1, 2].map((mask) => [base, mask] as const))) {
+        const corrupted = Buffer.from(bytes);
+        corrupted[base + 152]! ^= mask;
+        expect((await walk(corrupted)).problems).toEqual([
+          { offset: 0, reason: expect.stringContaining('transaction id') },
+        ]);
+      }
+      before = bytes;
+    }
+    await store.close();
   });
 
   test('reports any bit flip in the entries of a free list', async () => {
