@@ -579,8 +579,8 @@ describe('a lease with a deadline', () => {
     lessor.grant(1n, 900);
     const other = reopened([]);
     promote(other, 1_000);
-    expect(other.expireOverdue(grantedMs + 899_999)).toEqual({ overdueCount: 0, hasDistrusted: false });
-    expect(other.expireOverdue(grantedMs + 900_000)).toEqual({ overdueCount: 1, hasDistrusted: false });
+    expect(other.expireOverdue(grantedMs + 899_999)).toEqual({ overdueCount: 0, earlyCount: 0, hasDistrusted: false });
+    expect(other.expireOverdue(grantedMs + 900_000)).toEqual({ overdueCount: 1, earlyCount: 1, hasDistrusted: false });
     expect(other.takeDue(10, 1_000)).toEqual([short]);
     expect([long, 1n].map((id) => other.remainingOf(id, grantedMs + 900_000))).toEqual([1, 900]);
     other.revoke(short);
@@ -602,7 +602,7 @@ describe('a lease with a deadline', () => {
   ])('only counts down from $ttl s, and can be renewed, if the clock shows $wallMs', ({ wallMs, ttl }) => {
     const id = granted(ttl);
     promote(lessor, 0);
-    expect(lessor.expireOverdue(wallMs)).toEqual({ overdueCount: 0, hasDistrusted: true });
+    expect(lessor.expireOverdue(wallMs)).toEqual({ overdueCount: 0, earlyCount: 0, hasDistrusted: true });
     expect([lessor.remainingOf(id, wallMs), lessor.renew(id, wallMs).is]).toEqual([ttl, 'renewed']);
     clock.ms += ttl * 1_000;
     expect(lessor.takeDue(10, 1_000)).toEqual([id]);
