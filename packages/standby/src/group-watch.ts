@@ -27,7 +27,8 @@ export class GroupWatch {
     const copy: KeyCopy = {
       put: (kv) => view.put(kv, clock.nowMs()),
       delete: (key, revision) => view.delete(key, revision, clock.nowMs()),
-      complete: () => {
+      complete: (revision) => {
+        view.revision = revision;
         view.loaded(clock.nowMs());
         onChange();
       },

@@ -60,6 +60,8 @@ export class Registration {
   #ended: ReleasedRole | undefined;
   /** Revision of the last write to the member key; 0 before the first. */
   #revision = 0;
+  /** The token of the last role that was released. */
+  #releasedToken = 0;
 
   private constructor(
     space: Space,
@@ -139,12 +141,12 @@ export class Registration {
 
   /**
    * Checks whether the latest records were deleted, or overwritten by stale ones. The latter happens
-   * if an attempt that timed out is applied after its retry.
+   * if an attempt that timed out is applied after its retry, or if the cluster is restored.
    */
   isOutdated(view: GroupView): boolean {
     const own = view.members.get(this.#name);
-    if (own === undefined) return view.memberDeletedAt > this.#revision;
-    return own.lease === this.#lease.id && own.modRevision > this.#revision;
+    if (view.revision <= this.#revision) return false;
+    return own === undefined || (own.lease === this.#lease.id && own.modRevision !== this.#revision);
   }
 
   /** Acquires a role. Returns undefined if `view` is out of date. */
@@ -153,8 +155,12 @@ export class Registration {
     const [state, writer, holder] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
     const saved = savedStateOf(state, writer);
     if (succeeded) return { token: header.revision, saved };
+    if (holder?.lease !== this.#lease.id) return undefined;
     // An earlier attempt may have succeeded although its response was lost.
-    return holder?.lease === this.#lease.id ? { token: holder.createRevision, saved } : undefined;
+    if (holder.createRevision > this.#releasedToken) return { token: holder.createRevision, saved };
+    // A successor with a higher token may still be running, so the role needs a failover.
+    this.abandon(new Error('a role that it had released is held in its name again, as after a restore'));
+    return undefined;
   }
 
   /** Updates the record of the held role, and resolves to the revision of the write. */
@@ -173,6 +179,7 @@ export class Registration {
   /** Call only after the program has stopped. Never rejects, because {@link end} retries. */
   async release(role: ReleasedRole, records: OwnRecords): Promise<void> {
     this.#ended = role;
+    this.#releasedToken = role.token;
     if (this.lost.aborted) return;
     try {
       const { header, responses } = await this.#txn(releaseRole(this.#author, role, records));

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { Election } from './election.ts';
 import { Session } from './session.ts';
@@ -179,6 +180,20 @@ describe('Election', () => {
       if (seen.length === 2) break;
     }
     expect(seen).toEqual(['a 0', 'b 0']);
+  });
+
+  test('observe yields the value that a recovery has at the revision of a lost one', async () => {
+    const { cluster, clock, elections } = await setup(1);
+    await elections[0]!.campaign('a');
+    const seen = observed(elections[0]!);
+    await clock.run(1);
+    const { revision } = cluster;
+    await elections[0]!.proclaim('lost');
+    await clock.run(1);
+    const { key, lease } = await elections[0]!.leader();
+    cluster.recover(revision, () => cluster.apply([op.put(key, 'kept', { lease })]));
+    await clock.run(5_000);
+    expect(seen.values).toEqual(['a', 'lost', 'kept']);
   });
 
   test('observe survives broken streams and compaction, and stops on abort', async () => {

@@ -5,6 +5,7 @@ import { type Key, keyFromBytes, keyToBytes } from '@quorate/base';
 import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
+import { fingerprintOf } from '../kv/fingerprint.ts';
 import { spanOf } from '../kv/key-span.ts';
 import { defaultPageKeys, pagesOf } from './pages.ts';
 import { RangeFollower, type RangeFollowerOptions } from './range-follower.ts';
@@ -15,8 +16,8 @@ export interface KeyCopy {
   put(kv: KeyValue): void;
   /** `key` is the text of `bytes`, which several binary keys can share. */
   delete(key: string, revision: number, bytes: Buffer): void;
-  /** Called whenever the copy is consistent at one revision: after a load and after each update. */
-  complete(): void;
+  /** Called whenever the copy is consistent at `revision`: after a load and after each update. */
+  complete(revision: number): void;
   /** Called after each load. Keys that came and went since the previous state are not reported. */
   loaded?(): void;
 }
@@ -25,8 +26,8 @@ export class LiveRange extends RangeFollower {
   readonly #space: Space;
   readonly #copy: KeyCopy;
   readonly #options: RangeFollowerOptions;
-  /** The mod revision of each key, by its bytes. */
-  readonly #revisions = new Map<Key, number>();
+  /** The version of each key that the copy has, by the key's bytes. */
+  readonly #fingerprints = new Map<Key, string>();
 
   constructor(space: Space, copy: KeyCopy, options: RangeFollowerOptions) {
     super(space, { load: (call) => this.#readPages(call), apply: (events) => this.#apply(events) }, options);
@@ -38,12 +39,10 @@ export class LiveRange extends RangeFollower {
   async #readPages(call: CallOptions): Promise<ResponseHeader> {
     const { prefix, end } = this.#options;
     const span = end === undefined ? spanOf(prefix) : { key: prefix, rangeEnd: end };
-    const gone = new Set(this.#revisions.keys());
+    const gone = new Set(this.#fingerprints.keys());
     let first: ResponseHeader | undefined;
     const paging = { span, revision: 0, pageKeys: defaultPageKeys };
     for await (const { kvs, header } of pagesOf(this.#space, paging, call)) {
-      if (first === undefined && this.detectReplacedStore(header))
-        for (const key of this.#revisions.keys()) this.#revisions.set(key, 0);
       first ??= header;
       for (const kv of kvs) {
         gone.delete(keyFromBytes(kv.key));
@@ -51,7 +50,7 @@ export class LiveRange extends RangeFollower {
       }
     }
     for (const key of gone) this.#delete(key, first!.revision);
-    this.#copy.complete();
+    this.#copy.complete(first!.revision);
     this.#copy.loaded?.();
     return first!;
   }
@@ -61,18 +60,19 @@ export class LiveRange extends RangeFollower {
       if (type === EventEventType.DELETE) this.#delete(keyFromBytes(kv.key), kv.modRevision);
       else this.#put(kv);
     }
-    this.#copy.complete();
+    this.#copy.complete(events.at(-1)!.kv.modRevision);
   }
 
   #put(kv: KeyValue): void {
     const key = keyFromBytes(kv.key);
-    if (this.#revisions.get(key) === kv.modRevision) return;
-    this.#revisions.set(key, kv.modRevision);
+    const fingerprint = fingerprintOf(kv);
+    if (this.#fingerprints.get(key) === fingerprint) return;
+    this.#fingerprints.set(key, fingerprint);
     this.#copy.put(kv);
   }
 
   #delete(key: Key, revision: number): void {
-    if (!this.#revisions.delete(key)) return;
+    if (!this.#fingerprints.delete(key)) return;
     const bytes = keyToBytes(key);
     this.#copy.delete(bytes.toString(), revision, bytes);
   }

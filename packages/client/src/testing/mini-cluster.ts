@@ -140,6 +140,22 @@ export class MiniCluster {
     this.compactRevision = this.watches.compactRevision;
   }
 
+  /**
+   * Continues from `revision` as after a forced recovery: applies the writes that only the survivor had, raises the
+   * revision above the old one, and compacts the history. The cluster ID and the leases stay.
+   */
+  recover(revision: number, survivorWrites: () => void = () => {}): void {
+    const bumped = this.revision + 10;
+    this.rollBack(revision);
+    survivorWrites();
+    while (this.revision < bumped) {
+      this.#states[this.revision + 1] = this.#now;
+      this.watches.commitEvents([]);
+    }
+    this.compact();
+    this.watches.cut();
+  }
+
   compact(revision: number = this.revision): void {
     this.compactRevision = Math.max(this.compactRevision, revision);
     this.watches.compactRevision = this.compactRevision;

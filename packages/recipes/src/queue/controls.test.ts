@@ -1,5 +1,7 @@
+import { op } from '@quorate/client';
 import { describe, expect, test, vi } from 'vitest';
 import { type Job, JobCanceledError, NoResultError, Queue } from '../queue.ts';
+import { QueueKeys } from './keys.ts';
 import { collect, QueueCluster } from './testing/queue-cluster.ts';
 
 const never = (): Promise<never> => new Promise(() => {});
@@ -308,5 +310,40 @@ describe('updateData', () => {
       false,
     ]);
     expect(await queue.get('a')).toMatchObject({ state: 'dead', data: 'old' });
+  });
+});
+
+describe('after a recovery', () => {
+  const keys = new QueueKeys('tasks');
+
+  test('progress yields the value that the store has, although it is older', async () => {
+    const { cluster, clock, queue } = setUp();
+    const id = await queue.add('job');
+    const put = (percent: number): void => cluster.put(keys.progress(id), JSON.stringify(percent));
+    put(10);
+    const { revision } = cluster;
+    put(90);
+    const seen: unknown[] = [];
+    const reading = (async () => {
+      for await (const percent of queue.watchProgress(id)) seen.push(percent);
+    })();
+    await clock.run(100);
+    cluster.recover(revision);
+    await clock.run(5_000);
+    expect(seen).toEqual([90, 10]);
+    await queue.cancel(id);
+    await cluster.settle(reading);
+  });
+
+  test('result returns an outcome that only the survivor had', async () => {
+    const { cluster, clock, queue } = setUp();
+    const id = await queue.add('job', { keepResultMs: 60_000 });
+    const { revision } = cluster;
+    cluster.put('other', 'lost');
+    const result = queue.result(id);
+    await clock.run(100);
+    const stored = JSON.stringify({ value: 'done', createRevision: revision });
+    cluster.recover(revision, () => cluster.apply([op.delete(keys.job(id)), op.put(keys.result(id), stored)]));
+    expect(await cluster.settle(result)).toBe('done');
   });
 });

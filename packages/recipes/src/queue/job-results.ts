@@ -4,7 +4,7 @@
  */
 import { sleep } from '@quorate/base';
 import { type CallOptions, ClosedError, type KeyValue, op, type ValueSpace } from '@quorate/client';
-import { isCompacted, isTransient, within } from '@quorate/client/internal';
+import { fingerprintOf, isCompacted, isTransient, within } from '@quorate/client/internal';
 import { JobFailedError, NoResultError } from './errors.ts';
 import type { QueueKeys } from './keys.ts';
 import { decodeJob, decodeProgress, type StoredResult } from './stored-job.ts';
@@ -41,9 +41,12 @@ export class JobResults {
     }
     const { dead, result } = snapshot;
     if (dead !== undefined) throw new JobFailedError(name, id, decodeJob(dead.value.toString()).stored.error);
-    if (result !== undefined && result.modRevision > pendingAt) {
-      const { value, createRevision = job?.createRevision }: StoredResult = JSON.parse(result.value.toString());
-      if (job === undefined || createRevision === job.createRevision) return value;
+    if (result !== undefined) {
+      const { value, createRevision }: StoredResult = JSON.parse(result.value.toString());
+      // After a recovery, the job's own result can be older than a revision at which the job was pending.
+      const isOwn =
+        createRevision === undefined ? result.modRevision > pendingAt : createRevision === job?.createRevision;
+      if (job === undefined || isOwn) return value;
     }
     if (snapshot.job !== undefined)
       throw new NoResultError(name, id, 'the job ended, and was retried or replaced before its outcome was read');
@@ -64,10 +67,10 @@ export class JobResults {
     let snapshot = await this.#read(id, call);
     const createRevision = snapshot.job?.createRevision;
     if (createRevision === undefined) return;
-    for (let yieldedAt = 0, isLast = false; snapshot.job?.createRevision === createRevision; ) {
+    for (let yielded = '', isLast = false; snapshot.job?.createRevision === createRevision; ) {
       const { progress, revision } = snapshot;
-      if (progress !== undefined && progress.modRevision > yieldedAt) {
-        yieldedAt = progress.modRevision;
+      if (progress !== undefined && fingerprintOf(progress) !== yielded) {
+        yielded = fingerprintOf(progress);
         yield decodeProgress(progress.value.toString());
       }
       if (isLast) return;
