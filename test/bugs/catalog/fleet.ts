@@ -82,7 +82,7 @@ export const fleet: readonly Bug[] = [
     fault:
       'Every restore adds the same bump, so a second restore of one backup repeats the fencing tokens of the first.',
     file: 'packages/server/src/start/recovered-revision.ts',
-    from: 'byClock > Math.max(revision, clockRevisionMin) ? byClock : revision + bumpWithoutClock',
+    from: 'byClock > revision && elapsedMs > elapsedMsMin ? byClock : revision + bumpWithoutClock',
     to: 'revision + bumpWithoutClock',
   },
   {

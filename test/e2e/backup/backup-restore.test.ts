@@ -196,7 +196,8 @@ describe('a restore', () => {
     const { code, stderr } = await runKvctlHere({ args: line.split(' ') }, '127.0.0.1:1');
     expect([code, readdirSync(directory).filter((name) => name.startsWith('several'))]).toEqual([1, []]);
     const [, flag] = /add (--bump-time \S+), with the same value on every member/.exec(stderr) ?? [];
-    expect(await kvctl(`${line} ${flag}`.split(' '))).toMatch(/, at revision \d{15,}\n/);
+    expect(await kvctl(`${line} ${flag}`.split(' '))).toMatch(/, at revision \d{13,14}\n/);
+    expect(stderr).toMatch(/--bump-revision 1000000000 --mark-compacted instead, which can repeat or lower tokens/);
   });
 
   test('rejects invalid flags with the messages and exit codes of etcdutl', async () => {

@@ -97,6 +97,23 @@ test('restores a lost cluster with at most one second of writes missing', async 
   }
 });
 
+test('restoring a state from before a recovery by 0.18.0 continues above the revisions of that recovery', async () => {
+  const backup = join(directory, 'long-revisions');
+  const file = join(directory, 'short-revisions.db');
+  const { cluster, endpoint } = await startMember();
+  await kvctl(['put', 'config', 'good'], endpoint);
+  await kvctl(['backup', 'run', backup, '--once'], endpoint);
+  await kvctl(['backup', 'export', backup, file]);
+  await cluster.members[0]!.kill('SIGKILL');
+  rmSync(cluster.members[0]!.options.directory, { recursive: true });
+  const bump = (Date.now() - Date.UTC(2026, 0)) * 4_000;
+  await restoreCluster(file, cluster, ['--bump-revision', String(bump), '--mark-compacted']);
+  await kvctl(['backup', 'run', backup, '--once'], endpoint);
+
+  const output = await kvctl(['backup', 'restore', backup, '--series', '1', '--data-dir', `${backup}.restored`]);
+  expect(Number(/, at revision (\d+)\n/.exec(output)![1])).toBeGreaterThan(bump + 2);
+});
+
 test('a paused recorder starts a new series if the cluster was restored and has passed its revision', async () => {
   const backup = join(directory, 'restored');
   const file = join(directory, 'before-mistake.db');

@@ -132,7 +132,7 @@ describe('restored directory', { timeout: 60_000 }, () => {
       restore(backup, { members: members.slice(1), clock: clockAt(ms), random: new SeededRandom(ms % 7) });
     const [first, second] = [await at(nowMs), await at(nowMs + 1_000)];
     expect(second.clusterId).not.toBe(first.clusterId);
-    expect(second.index).toBe(first.index + 4_000_000);
+    expect(second.index).toBe(first.index + 200_000);
   });
 
   test('of several members has another cluster ID for another bump or other content', async () => {
@@ -151,9 +151,10 @@ describe('restored directory', { timeout: 60_000 }, () => {
   });
 
   test.for<[string, Partial<RestoreOptions>, number]>([
-    ['the clock for a single member', { members: members.slice(1) }, 126_144_000_000_000],
+    ['the clock for a single member', { members: members.slice(1) }, 6_307_200_000_000],
     ['1,000,000,000 if that clock is behind', { members: members.slice(1), clock: clockAt(0) }, 1_000_000_007],
-    ['the time that several members are given', { bumpTimeMs: nowMs + 1 }, 126_144_000_004_000],
+    ['the time that several members are given', { bumpTimeMs: nowMs + 1 }, 6_307_200_000_200],
+    ['the rate of a later recovery by 0.18.0', { bumpTimeMs: nowMs, laterRevision: 1.2e14 }, 126_144_000_000_000],
   ])('is bumped by default, by %s', async ([, options, revision]) => {
     const defaults = { bumpRevision: undefined, clock: clockAt(nowMs) };
     const made = await restore(await backupOf(await oldStore()), { ...defaults, ...options });
