@@ -51,8 +51,8 @@ test.for(lossy)('rejects %s, and names its field', ([what, value]) => {
   );
 });
 
-test.for([[[undefined]], [new Array(1)]])('rejects an array with a missing element', ([array]) => {
-  expect(() => encodeJson(array)).toThrow('cannot encode value[0] as JSON, because it is undefined');
+test.for([[[undefined]], [new Array(1)]])('stores a missing element of an array as null', ([array]) => {
+  expect(encodeJson({ array })).toBe('{"array":[null]}');
 });
 
 test('rejects a cycle, but neither a repeated object nor a deep one', () => {
@@ -160,7 +160,7 @@ function converted(value: unknown): unknown {
   if (value instanceof Date) return value.toISOString();
   if (Object.is(value, -0)) return 0;
   if (typeof value !== 'object' || value === null) return value;
-  if (Array.isArray(value)) return Array.from(value, converted);
+  if (Array.isArray(value)) return Array.from(value, (element) => converted(element ?? null));
   if (![null, Object.prototype, User.prototype].includes(Object.getPrototypeOf(value))) return Symbol('lost');
   const fields = Object.entries(value).filter(([, field]) => field !== undefined);
   return Object.fromEntries(fields.map(([key, field]) => [key, converted(field)]));
