@@ -2,8 +2,8 @@
  * Operations across all standby groups: the overview, and draining or resuming a host. Members with
  * the same name in different groups count as one host.
  */
-import type { CallOptions, Limits, Space } from '@quorate/client';
-import { callNames, parseCallOptions, parseOptions, within } from '@quorate/client/internal';
+import type { Limits, Space } from '@quorate/client';
+import { limitNames, parseCallOptions, parseOptions, within } from '@quorate/client/internal';
 import { GroupAccess } from './group-access.ts';
 import { GroupKeys, groupIn, groupsPrefix } from './keys.ts';
 import { overviewOf, type StandbyOverview } from './overview.ts';
@@ -67,8 +67,7 @@ export class StandbyFleet {
     machine: string,
     options: { readonly onMove?: (move: StandbyMove) => void } & Limits = {},
   ): Promise<readonly StandbyMove[]> {
-    const given: typeof options & CallOptions = options;
-    const { onMove, ...limits } = parseOptions('drain', given, { ...callNames, onMove: 'callback' });
+    const { onMove, ...limits } = parseOptions('drain', options, { ...limitNames, onMove: 'callback' });
     const own = await this.#groupsOf(machine, limits);
     return within(this.#space, limits, async (signal) => {
       const isActive = ({ view }: CurrentGroup): boolean => view.slotHeldBy(machine) !== undefined;

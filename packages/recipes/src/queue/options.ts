@@ -5,7 +5,7 @@ import type { QueueOptions, WorkOptions } from './job.ts';
 import { type JobState, jobStates, priorityMax } from './keys.ts';
 import type { JobOptions } from './stored-job.ts';
 
-const defaultNames: OptionTable<JobOptions> = {
+export const defaultNames: OptionTable<JobOptions> = {
   priority: 'number',
   delayMs: 'number',
   attempts: 'number',
