@@ -1,6 +1,6 @@
 /** A factory for the jobs that applications pass to a handler in their unit tests. */
 import { compare } from '@quorate/client';
-import { checkDelay, encodeJson, type OptionTable, parseOptions } from '@quorate/client/internal';
+import { checkDelay, encodeJson, errorText, type OptionTable, parseOptions, warnOnce } from '@quorate/client/internal';
 import type { Job } from '@quorate/recipes/queue';
 
 /** The members of a {@link MockJob} that a test can set. */
@@ -66,8 +66,13 @@ export function mockJob<Data>(members: MockJobMembers<Data>): MockJob<Data> {
     },
     updateProgress: async (progress: unknown): Promise<boolean> => {
       if (signal.aborted) return false;
-      job.progressUpdates.push(JSON.parse(encodeJson(progress, 'progress')));
-      return true;
+      try {
+        job.progressUpdates.push(JSON.parse(encodeJson(progress, 'progress')));
+        return true;
+      } catch (error) {
+        warnOnce(`the progress of a mock job was not stored: ${errorText(error)}`);
+        return false;
+      }
     },
     updateData: async (next: Data): Promise<boolean> => {
       if (signal.aborted) return false;

@@ -2,7 +2,7 @@ import { op } from '@quorate/client';
 import { describe, expect, test, vi } from 'vitest';
 import { type Job, JobCanceledError, NoResultError, Queue } from '../queue.ts';
 import { QueueKeys } from './keys.ts';
-import { collect, QueueCluster } from './testing/queue-cluster.ts';
+import { captureWarnings, collect, QueueCluster } from './testing/queue-cluster.ts';
 
 const never = (): Promise<never> => new Promise(() => {});
 const aborted = ({ signal }: Job<string>): Promise<unknown> =>
@@ -219,6 +219,54 @@ describe('progress', () => {
     expect(results).toEqual([!how.endsWith('full')]);
     expect(jobKeys()).not.toContain('progress/a');
   });
+
+  test.each([
+    ['has NaN', { percent: 0 / 0 }, 'cannot encode progress.percent as JSON'],
+    ['is undefined', undefined, 'cannot encode a value of type undefined'],
+    ['is too large', 'x'.repeat(60_000), 'too large'],
+  ])('causes one warning, and fails no job, if it %s', async (_, progress, reason) => {
+    const warnings = captureWarnings();
+    const { cluster, clock, queue } = setUp();
+    const result = queue.result(await queue.add('a', { attempts: 1, keepResultMs: 60_000 }));
+    cluster.work(async (job) => {
+      void job.updateProgress(progress);
+      return [await job.updateProgress(progress), await job.updateProgress(50)];
+    });
+    await clock.run(100);
+    expect(await result).toEqual([false, true]);
+    expect(warnings).toEqual([
+      expect.stringMatching(`^the progress of a job in queue tasks was not stored: .*${reason}`),
+    ]);
+  });
+});
+
+describe('a result', () => {
+  test('of calls that return nothing is an array of nulls', async () => {
+    const { cluster, clock, queue } = setUp();
+    const result = queue.result(await queue.add('a', { keepResultMs: 60_000 }));
+    cluster.work(() => Promise.all(['ada', 'grace'].map(async () => {})));
+    await clock.run(100);
+    expect(await result).toEqual([null, null]);
+  });
+
+  test('that is not JSON does not fail the transaction that completes its job', async () => {
+    const warnings = captureWarnings();
+    const { cluster, clock, db, queue } = setUp();
+    await queue.add('a', { id: 'a', attempts: 1, keepResultMs: 60_000 });
+    cluster.work((job) => db.kv.txn({ compare: [job.isOwner()], success: job.finishOps({ mean: 0 / 0 }) }));
+    await clock.run(100);
+    expect(await queue.get('a')).toBeUndefined();
+    await expect(queue.result('a')).rejects.toThrow(NoResultError);
+    expect(warnings).toEqual([expect.stringContaining('was not stored: cannot encode result.value.mean as JSON')]);
+  });
+});
+
+test('addAll rejects an id, with which it would add only the first job', async () => {
+  const { queue, jobKeys } = setUp();
+  await expect(queue.addAll(['a', 'b'], { id: 'a' } as object)).rejects.toThrow(
+    'addAll has no option "id"; return the id of each job from optionsFor',
+  );
+  expect(jobKeys()).toEqual([]);
 });
 
 describe('updateData', () => {
@@ -277,7 +325,7 @@ describe('updateData', () => {
     expect(await queue.get('a')).toMatchObject({ data: 'second' });
   });
 
-  test('rejects data and progress that would lose their content', async () => {
+  test('rejects data that would lose its content', async () => {
     const { cluster, clock, queue } = setUp();
     const lossy = { to: new Set(['ada']) } as never;
     await expect(queue.add(lossy)).rejects.toThrow('cannot encode job.data.to as JSON');
@@ -285,13 +333,10 @@ describe('updateData', () => {
     await queue.add('old');
     const errors: unknown[] = [];
     cluster.work(async (job) => {
-      errors.push(await job.updateData(lossy).catch(String), await job.updateProgress(0 / 0).catch(String));
+      errors.push(await job.updateData(lossy).catch(String));
     });
     await clock.run(100);
-    expect(errors).toEqual([
-      expect.stringContaining('job.data.to as JSON'),
-      expect.stringContaining('progress as JSON'),
-    ]);
+    expect(errors).toEqual([expect.stringContaining('job.data.to as JSON')]);
   });
 
   test('stores nothing after the attempt has timed out, and rejects what is not JSON', async () => {
@@ -299,16 +344,12 @@ describe('updateData', () => {
     await queue.add('old', { id: 'a', attempts: 1, attemptTimeoutMs: 100 });
     const results: unknown[] = [];
     cluster.work(async (job) => {
-      results.push(await job.updateData(1n as never).catch(String), await job.updateProgress(undefined).catch(String));
+      results.push(await job.updateData(1n as never).catch(String));
       await cluster.sleep(200);
       results.push(await job.updateData('new'));
     });
     await clock.run(300);
-    expect(results).toEqual([
-      expect.stringMatching(/^TypeError/),
-      expect.stringMatching(/^TypeError: cannot encode a value of type undefined/),
-      false,
-    ]);
+    expect(results).toEqual([expect.stringMatching(/^TypeError/), false]);
     expect(await queue.get('a')).toMatchObject({ state: 'dead', data: 'old' });
   });
 });

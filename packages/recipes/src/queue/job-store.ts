@@ -11,12 +11,14 @@ import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpa
 import {
   type BatchedTxnResult,
   encodeJson,
+  errorText,
   isLeaseNotFound,
   isNoSpace,
   isTooLarge,
   isTransient,
   randomFraction,
   TxnBatcher,
+  warn,
 } from '@quorate/client/internal';
 import { backoffMsOf } from './backoff.ts';
 import { type Claim, type ClaimEnd, readClaimEnd, storedJobOf, toClaim } from './claim.ts';
@@ -189,17 +191,17 @@ export class JobStore<Data> {
     }
   }
 
-  /** Returns the operations that complete a job, and store its result if the job asks for that. */
+  /** Returns the operations that complete a job, and store its result if the job asks for that and it is JSON. */
   finishOps(claim: Claim<Data>, result: { readonly value: unknown } | undefined): RequestOp[] {
     const keys = this.#keys;
     const { id, stored } = claim;
     const ops = [...this.#endOps(claim), op.delete(keys.job(id))];
     if (stored.keepResultMs === undefined) return ops;
+    const text = result && encodeResult(keys, claim, result.value);
     // A job that 0.10.0 stored may still have the result of an earlier job with the same id.
-    if (result === undefined) return [...ops, op.delete(keys.result(id))];
-    const record: StoredResult = { value: result.value, createRevision: claim.record.createRevision };
+    if (text === undefined) return [...ops, op.delete(keys.result(id))];
     const expiry = keys.expiry(this.#db.clock.wallMs() + stored.keepResultMs, id);
-    return [...ops, op.put(keys.result(id), encodeJson(record, 'result')), op.put(expiry, `${resultTag}${id}`)];
+    return [...ops, op.put(keys.result(id), text), op.put(expiry, `${resultTag}${id}`)];
   }
 
   async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<FinishResult> {
@@ -394,4 +396,18 @@ export class JobStore<Data> {
 /** Returns the first key-value pair of each read in a transaction. */
 function kvsOf({ responses }: BatchedTxnResult): (KeyValue | undefined)[] {
   return responses.flatMap(({ responseRange }) => (responseRange === undefined ? [] : [responseRange.kvs[0]]));
+}
+
+export function warnOfLostResult({ name }: QueueKeys, { id }: Claim<unknown>, error: unknown): void {
+  warn(`the result of job ${id} in queue ${name} was not stored: ${errorText(error)}`);
+}
+
+/** Returns undefined for a result that is not JSON, which must not keep its job from completing. */
+function encodeResult(keys: QueueKeys, claim: Claim<unknown>, value: unknown): string | undefined {
+  try {
+    return encodeJson({ value, createRevision: claim.record.createRevision } satisfies StoredResult, 'result');
+  } catch (error) {
+    warnOfLostResult(keys, claim, error);
+    return undefined;
+  }
 }

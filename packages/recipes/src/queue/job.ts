@@ -69,8 +69,9 @@ export interface Job<Data> {
   snooze(delayMs: number): void;
   /**
    * Publishes a JSON value for `Queue.get` and `Queue.watchProgress`, until this attempt ends.
-   * Resolves with false if the attempt no longer owns the job, or the store is full. Rejects with a
-   * TypeError for a value that is not JSON, such as `NaN`.
+   * Never rejects, so you need not await it. Resolves with false if the attempt no longer owns the
+   * job, or the store is full. It also does so, with one warning per queue, if the value is too large
+   * or not JSON, such as `NaN`.
    */
   updateProgress(progress: unknown): Promise<boolean>;
   /**
