@@ -3,7 +3,8 @@ import { pid } from 'node:process';
 import { Deferred, SeededRandom, sleep } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import fc from 'fast-check';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { replaceSystem, system } from '../common/system.ts';
 import { op } from '../kv/txn.ts';
 import { type Fault, MiniCluster } from '../testing/mini-cluster.ts';
 import { Mutex } from './mutex.ts';
@@ -409,5 +410,48 @@ describe('Mutex', () => {
       }),
       { numRuns: 100 },
     );
+  });
+});
+
+describe('a Mutex that is called while it holds the lock', () => {
+  const warning = expect.stringMatching(/^a Mutex cannot acquire the lock 'lock'.*isHeld.*unlock.*Election$/);
+
+  async function holding() {
+    const warnings: string[] = [];
+    onTestFinished(replaceSystem({ ...system(), warn: (text) => warnings.push(text) }));
+    const { clock, mutexes } = await setup(2);
+    const [holder, other] = mutexes as [Mutex, Mutex];
+    await holder.lock();
+    return { warnings, clock, holder, other };
+  }
+
+  test('warns once if it is polled', async () => {
+    const { warnings, clock, holder } = await holding();
+    for (let tick = 0; tick < 3; tick++) {
+      await clock.run(1_000);
+      expect(await holder.tryLock()).toBe(false);
+    }
+    expect(warnings).toEqual([warning]);
+  });
+
+  test('warns after a second lock has waited for a minute', async () => {
+    const { warnings, clock, holder } = await holding();
+    const second = watched(holder.lock());
+    await clock.run(59_000);
+    expect(warnings).toEqual([]);
+    await clock.run(2_000);
+    expect([second.state, warnings]).toEqual(['waiting', [warning]]);
+  });
+
+  test('does not warn about other objects, concurrent callers, or callers that unlock', async () => {
+    const { warnings, clock, holder, other } = await holding();
+    const results = [await holder.tryLock()];
+    const next = watched(holder.lock());
+    await clock.run(1_000);
+    results.push(await other.tryLock());
+    await holder.unlock();
+    await clock.run(120_000);
+    results.push(await holder.tryLock());
+    expect([results, next.state, warnings]).toEqual([[false, false, false], 'held', []]);
   });
 });
