@@ -275,10 +275,14 @@ describe('the environment', () => {
   test('rejects unknown variables without showing their values', () => {
     const environment = { KVD_TRUSTED_CA: '/ca', KVD_PORT: '2379', KVD_UNSET: '', KVD_CRASH_AT: 'walBeforeAppend' };
     expect(errorOf([], environment).message.split('\n')).toEqual([
-      'unknown environment variable KVD_PORT; unset it, or see kvd --help',
-      'unknown environment variable KVD_TRUSTED_CA; unset it, or see kvd --help',
+      'unknown environment variable KVD_PORT; see kvd --help. If your own scripts use it, rename it without the prefix KVD_',
+      'unknown environment variable KVD_TRUSTED_CA; see kvd --help. If your own scripts use it, rename it without the prefix KVD_',
     ]);
     expect(errorOf([], { KVD_DATADIR: '/d' }).message).toContain('KVD_DATADIR; did you mean KVD_DATA_DIR?');
+  });
+
+  test('accepts the version that an image records', () => {
+    expect(member([], { KVD_VERSION: '1.2.3' }).given.size).toBe(0);
   });
 
   test.each(['KVD', 'KVD_CLIENT', 'KVD_1'])('accepts what Kubernetes and Docker generate for %s', (service) => {
@@ -357,6 +361,10 @@ describe('ETCD_ environment variables', () => {
       `ETCD_${name} has no effect, because KVD_${name} overrides it`,
     );
     expect(member([], withEtcd(preset)).given.size).toBe(1);
+  });
+
+  test('accepts an ETCD_DATA_DIR that is another spelling of the preset', () => {
+    expect(member([], { KVD_DATA_DIR: '/x', ETCD_DATA_DIR: '/x/' }).values.dataDir).toBe('/x');
   });
 
   test('falls back to ETCD_CONFIG_FILE', () => {
@@ -561,6 +569,14 @@ peer-transport-security:
       'KVD_NAME conflicts with name at FILE:1: use the same value, or set the variable to an empty string',
       'ETCD_CLIENT_CERT_AUTH has no effect with a config file: set client-cert-auth in FILE, or set the variable to an empty string',
     ]);
+  });
+
+  test('accepts another spelling of its paths, but not of other settings', () => {
+    const path = file({ name: 'f', 'data-dir': '/x/', 'wal-dir': 'wal' });
+    const { values } = member(['--config-file', path, '--wal-dir=./wal'], { KVD_DATA_DIR: '/x' });
+    expect(values).toMatchObject({ dataDir: '/x/', walDir: 'wal' });
+    expect(errorOf(['--config-file', path, '--name=./f']).message).toContain('--name conflicts with name');
+    expect(errorOf(['--config-file', file({ name: 'f' }), '--data-dir=.']).message).toContain('has no effect');
   });
 
   test('accepts flags and variables that agree with it, and replaces other ETCD_ variables', () => {

@@ -2,6 +2,8 @@
  * Collects and validates the settings from one source: the command line, the environment or a
  * config file. Errors from all sources accumulate, so that they can be reported together.
  */
+import { resolve } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { flagName } from '@quorate/base';
 import type { FlagSpec } from './flag-kinds.ts';
 import { type FlagValues, flagTable, oldNames } from './flag-table.ts';
@@ -75,6 +77,13 @@ export function isKnown(name: string): boolean {
 export function isBooleanFlag(name: string): boolean {
   const field = fieldOfName.get(name);
   return field === undefined ? isBooleanIgnoredFlag(name) : specOf(field).isBoolean === true;
+}
+
+/** Returns whether two values of a setting mean the same. A path has several spellings, such as `/x` and `/x/`. */
+export function isSameValue(field: keyof FlagValues, a: unknown, b: unknown): boolean {
+  const isPath = (value: unknown): value is string =>
+    /(?:Dir|File|Path)$/.test(field) && typeof value === 'string' && value !== '';
+  return isPath(a) && isPath(b) ? resolve(a) === resolve(b) : isDeepStrictEqual(a, b);
 }
 
 /** One unparsed setting from a flag, an environment variable or a config file. */

@@ -162,5 +162,6 @@ test('finds entries that no request can match', () => {
   expect(hostsProblem(['*', 'auto', 'kv_1.a-b.example', '::1', '127.0.0.1'])).toBeUndefined();
   for (const host of ['a.example:80', 'http://a.example', '*.example', '[::1]']) {
     expect(hostsProblem(['auto', host])).toContain(`"${host}" is not a host`);
+    expect(hostsProblem(['[::1]'])).toContain('brackets');
   }
 });
