@@ -110,6 +110,17 @@ describe('--user', () => {
     expect([code, requests]).toMatchObject([0, [{ path: range.path, token: 'made.else.where' }]]);
   });
 
+  test.each([
+    ['--password secret get k', {}, '', 'a password needs a user name: set --user, or remove the password'],
+    ['get k', { KVCTL_PASSWORD: 'secret' }, '', 'a password needs a user name: set --user, or remove the password'],
+    ['--user :secret get k', {}, '', 'a password needs a user name: set --user, or remove the password'],
+    ['--user ann: get k', {}, '', 'the password of --user is empty: set it, or remove --user'],
+    ['--user ann get k', {}, '\n', 'the password of --user is empty: set it, or remove --user'],
+  ])('%s %j: rejects half of a login, and sends nothing', async (line, env, stdin, message) => {
+    const { code, stderr, requests } = await member().run(line, { env, stdin });
+    expect([code, stderr, requests]).toEqual([128, expect.stringContaining(`Error: ${message}\n`), []]);
+  });
+
   test('exits with the connection error code if the password is wrong', async () => {
     const { status, message } = new KvError('authFailed');
     const outcome = await member().reject(authenticate, status, message).run('--user ann:x get k');

@@ -10,15 +10,25 @@ export interface Credentials {
   readonly password: ByteString;
 }
 
-/** Takes the password from `--password`, from `user:password` or from a prompt, in that order. */
+/**
+ * Takes the password from `--password`, from `user:password` or from a prompt, in that order. Throws
+ * ExitError if only one of the two is set, because the command would run anonymously or as the
+ * certificate's user.
+ */
 export async function resolveCredentials(
-  { user, password }: Credentials,
+  given: Credentials,
   terminal: Terminal,
-  prompt = 'Password: ',
+  { prompt = 'Password: ', userFlag = '--user' }: { readonly prompt?: string; readonly userFlag?: string } = {},
 ): Promise<Credentials> {
-  if (user === '') return { user, password: '' };
-  if (password !== '') return { user, password };
-  return splitUser(user) ?? { user, password: await terminal.readSecret(prompt) };
+  const { user, password } =
+    given.user === '' || given.password !== ''
+      ? given
+      : (splitUser(given.user) ?? { user: given.user, password: await terminal.readSecret(prompt) });
+  if (user === '' && password !== '')
+    throw new ExitError(Exit.badArgs, `a password needs a user name: set ${userFlag}, or remove the password`);
+  if (user !== '' && password === '')
+    throw new ExitError(Exit.badArgs, `the password of ${userFlag} is empty: set it, or remove ${userFlag}`);
+  return { user, password };
 }
 
 /** Splits `user:password`. Returns undefined if there is no colon. */

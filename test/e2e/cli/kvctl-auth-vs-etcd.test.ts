@@ -84,8 +84,6 @@ const walk: readonly string[] = [
   '--user root --password rootpw get a',
   '--user root:rootpw --password other get a',
   '--user root get a < rootpw\n',
-  '--password rootpw get a',
-  '--user root: get a',
   '--user nobody:x get a',
   '--user ann:newpw get a',
   '--user ann:newpw put b 1',

@@ -84,7 +84,10 @@ async function mirror(
   const { client, terminal } = session;
   const { destUser: user, destPassword: password } = flags;
   const connection = {
-    ...(await resolveCredentials({ user, password }, terminal, 'Destination Password: ')),
+    ...(await resolveCredentials({ user, password }, terminal, {
+      prompt: 'Destination Password: ',
+      userFlag: '--dest-user',
+    })),
     authJwtToken: '',
     endpoints: splitList(destination),
     cert: flags.destCert,
