@@ -1,6 +1,6 @@
-import { KvError, type RangeParts, type RangeRequest, readKeyValueKey, readKeyValueValue } from '@quorate/proto';
+import { KvError, type RangeRequest, readKeyValueKey, readKeyValueValue } from '@quorate/proto';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { RangeScan, rangeParts } from './range.ts';
+import { RangeScan, rangeParts, type UnpackedRangeOp } from './range.ts';
 import { del, get, put } from './testing/requests.ts';
 import { TestStateMachine } from './testing/test-state-machine.ts';
 
@@ -14,8 +14,9 @@ beforeAll(async () => {
   }
 });
 
-const range = (more: Partial<RangeRequest> = {}): RangeParts => rangeParts(machine.store.read(), get('a', 'z', more));
-const keys = ({ kvs }: RangeParts): string => kvs.map(readKeyValueKey).join('');
+const range = (more: Partial<RangeRequest> = {}): UnpackedRangeOp =>
+  rangeParts(machine.store.read(), get('a', 'z', more));
+const keys = ({ kvs }: UnpackedRangeOp): string => kvs.map(readKeyValueKey).join('');
 
 describe('limits', () => {
   test.each([

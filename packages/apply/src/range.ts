@@ -35,9 +35,11 @@ import {
   KvError,
   keyValueWithoutValue,
   type OpParts,
+  PackedRows,
   type RangeRequest,
   RangeRequestSortOrder,
   RangeRequestSortTarget,
+  type RowsField,
   readKeyValueValue,
 } from '@quorate/proto';
 import { hasKnownSort } from './check.ts';
@@ -46,7 +48,9 @@ import { type ResponseLimit, rowOverheadBytes, sizeOfRows } from './response-lim
 import { RowSorter } from './row-sorter.ts';
 
 /** The components of a range response. */
-export type RangeOp = Extract<OpParts, { readonly op: 'range' }>;
+type RangeOp = Extract<OpParts, { readonly op: 'range' }>;
+/** A range response with a buffer for each row. */
+export type UnpackedRangeOp = Omit<RangeOp, 'kvs'> & { readonly kvs: readonly Buffer[] };
 
 /** A queue's end is read in one step. etcd's clients ask for one key, and `withLock` for two. */
 const queueEndLimitMax = 2;
@@ -63,7 +67,7 @@ export function isPointRead(request: RangeRequest): boolean {
 }
 
 /** Executes a range in one step. Throws the same errors as {@link rangeResponse}. */
-export function rangeParts(view: ReadTxn, request: RangeRequest): RangeOp {
+export function rangeParts(view: ReadTxn, request: RangeRequest): UnpackedRangeOp {
   if (!isPlain(request)) {
     const scan = new RangeScan(view, request);
     scan.step();
@@ -85,20 +89,29 @@ const sortShare = 1 / 4;
 /** The size of a record with a one-byte key, no value and one-byte revisions. */
 const recordBytesMin = 9;
 
-/** {@link rangeParts} in steps of about `keysMax` keys. It stops early if it exceeds `limit`. */
+/** The rows of a step are packed if there are this many, and their average size is below the limit. */
+const packing = { rowsMin: 4, rowBytesMax: 2048 } as const;
+
+/**
+ * {@link rangeParts} in steps of about `keysMax` keys. It stops early if it exceeds `limit`. Small
+ * rows are packed for the response's `field`, so that they take about the memory that `limit` counts.
+ */
 export function* rangeInSteps(
   view: ReadTxn,
   request: RangeRequest,
   keysMax: number,
   limit: ResponseLimit,
+  field: RowsField = 'kvs',
 ): Steps<RangeOp> {
   const scan = new RangeScan(view, request, limit.bytesMax);
-  const kvs: Buffer[] = [];
+  const kvs: (Buffer | PackedRows)[] = [];
   for (let isFirst = true; limit.allowsMore(scan.unreadBytesMin); isFirst = false) {
     const isDone = scan.step({ sizeBytesMax: stepBytesMax, keysMax });
     const rows = scan.take();
     limit.addRows(rows, scan.sorterBytes);
-    for (const row of rows) kvs.push(row);
+    const isSmall = rows.length >= packing.rowsMin && sizeOfRows(rows) < rows.length * packing.rowBytesMax;
+    if (isSmall) kvs.push(new PackedRows(rows, field));
+    else for (const row of rows) kvs.push(row);
     if (isDone) break;
     yield;
     if (!isFirst || limit.bytesMax === Number.POSITIVE_INFINITY) continue;
@@ -279,7 +292,7 @@ export class RangeScan {
    * Returns the complete response. Call it once, after {@link step} has returned true and without
    * calling {@link take} first.
    */
-  parts(): RangeOp {
+  parts(): UnpackedRangeOp {
     return { op: 'range', revision: this.#headerRevision, kvs: this.take(), ...this.summary };
   }
 

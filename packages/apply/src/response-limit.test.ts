@@ -1,9 +1,13 @@
 import { buckets } from '@quorate/backend';
+import { finishSteps } from '@quorate/base';
 import {
   Compare,
   CompareCompareResult,
   CompareCompareTarget,
+  DeleteRangeResponse,
+  encodeRangeResponse,
   type InternalRaftRequest,
+  noPrefix,
   RangeRequestSortOrder,
   RangeRequestSortTarget,
   RequestId,
@@ -13,7 +17,9 @@ import {
 } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
-import { RangeScan, rangeParts } from './range.ts';
+import { RangeScan, rangeInSteps, rangeParts } from './range.ts';
+import { resultBytesOf } from './response.ts';
+import { ResponseLimit, sizeOfRows } from './response-limit.ts';
 import { RowSorter } from './row-sorter.ts';
 import { knownLeases, txnRequests } from './testing/arbitraries.ts';
 import { bytes, del, get, op, put, txn } from './testing/requests.ts';
@@ -82,6 +88,31 @@ test('an oversized transaction that takes a branch without writes is reported as
   const machine = await filled({ responseBytesMax: valueBytes });
   const request = TxnRequest.create({ success: [readAll], failure: [op.put('a', '')] });
   expect(machine.do({ txn: request }).oversized).toEqual({ hasWritten: false });
+});
+
+test('a range holds its small rows in one buffer per step, with the same response and the same count', async () => {
+  const machine = await TestStateMachine.open();
+  machine.propose({ txn: txn(...each((key) => op.put(key, key === name(30) ? 'v'.repeat(100_000) : 'v'))) });
+  const [view, request] = [machine.store.read(), get('k', 'l')];
+  const unpacked = rangeParts(view, request);
+  let heldBytes = 0;
+  const limit = new ResponseLimit(Number.POSITIVE_INFINITY, (bytes) => (heldBytes = bytes));
+  const packed = finishSteps(rangeInSteps(view, request, 25, limit));
+  // The step with the large row is not packed.
+  expect(packed.kvs).toHaveLength(3 + 25);
+  const [expected, actual] = [unpacked, packed].map((parts) => ({
+    response: encodeRangeResponse({ headerPrefix: noPrefix, ...parts }).toString('latin1'),
+    resultBytes: resultBytesOf(parts),
+  }));
+  expect(actual).toEqual(expected);
+  expect(heldBytes).toBe(sizeOfRows(unpacked.kvs));
+});
+
+test('a range delete returns its packed rows as previous values', async () => {
+  const machine = await TestStateMachine.open();
+  machine.propose({ txn: txn(...each((key) => op.put(key, 'v'))) });
+  const { prevKvs } = DeleteRangeResponse.decode(machine.do({ deleteRange: del('k', 'l', { prevKv: true }) }).response);
+  expect(prevKvs.map(({ key }) => String(key))).toEqual(each((key) => key));
 });
 
 test('members store the same results whether they build a whole response or stop at the limit', async () => {

@@ -113,7 +113,7 @@ export function* executeDeleteRange(
   if (end === undefined) return executeDelete(txn, request, limit);
   const wantsPrevious = request.prevKv && limit.allowsMore();
   const wanted = RangeRequest.create({ key: request.key, rangeEnd: request.rangeEnd });
-  const prevKvs = wantsPrevious ? (yield* rangeInSteps(txn, wanted, keysMax, limit)).kvs : [];
+  const prevKvs = wantsPrevious ? (yield* rangeInSteps(txn, wanted, keysMax, limit, 'prevKvs')).kvs : [];
   const deleted = yield* txn.deleteInSteps(keyOf(request.key), end, keysMax);
   return { op: 'deleteRange', revision: txn.revision, deleted, prevKvs };
 }

@@ -21,10 +21,33 @@ import {
 import { sizeDelimited, sizeString, sizeUint32 } from './wire.ts';
 import { Writer } from './writer.ts';
 
-/** Fields of a range response. `kvs` are encoded KeyValues. */
+/** Encoded KeyValues in the order of their response. */
+export type ResponseRows = readonly (Buffer | PackedRows)[];
+
+/** The tags of `RangeResponse.kvs` and `DeleteRangeResponse.prev_kvs`. */
+const rowTags = { kvs: 18, prevKvs: 26 } as const;
+export type RowsField = keyof typeof rowTags;
+
+/** Consecutive rows in one buffer, encoded as elements of `field`. A buffer per row takes about 160 bytes more each. */
+export class PackedRows {
+  readonly encoded: Buffer;
+  readonly count: number;
+  /** The total size of the KeyValues, without their tags and lengths. */
+  readonly recordBytes: number;
+
+  constructor(rows: readonly Buffer[], field: RowsField) {
+    const writer = new Writer(sizeMessages(rows));
+    writeMessages(writer, rowTags[field], rows);
+    this.encoded = writer.finish();
+    this.count = rows.length;
+    this.recordBytes = rows.reduce((sum, row) => sum + row.length, 0);
+  }
+}
+
+/** Fields of a range response. */
 export interface RangeParts {
   readonly revision: number;
-  readonly kvs: readonly Buffer[];
+  readonly kvs: ResponseRows;
   readonly more: boolean;
   readonly count: number;
 }
@@ -35,11 +58,11 @@ export interface PutParts {
   readonly prevKv: Buffer | undefined;
 }
 
-/** Fields of a delete response. `prevKvs` are encoded KeyValues. */
+/** Fields of a delete response. */
 export interface DeleteRangeParts {
   readonly revision: number;
   readonly deleted: number;
-  readonly prevKvs: readonly Buffer[];
+  readonly prevKvs: ResponseRows;
 }
 
 /** Fields of a transaction response. `revision` is only written to the outermost header. */
@@ -207,12 +230,12 @@ export function encodeEvent(type: number, kv: Buffer, prevKv: Buffer | undefined
 // ---- the four operations
 
 function sizeRange(prefix: HeaderPrefix, parts: RangeParts): number {
-  return sizeHeader(prefix, parts.revision) + sizeMessages(parts.kvs) + (parts.more ? 2 : 0) + sizeNumber(parts.count);
+  return sizeHeader(prefix, parts.revision) + sizeRows(parts.kvs) + (parts.more ? 2 : 0) + sizeNumber(parts.count);
 }
 
 function writeRange(writer: Writer, prefix: HeaderPrefix, parts: RangeParts): void {
   writeHeader(writer, prefix, parts.revision);
-  writeMessages(writer, 18, parts.kvs);
+  writeRows(writer, rowTags.kvs, parts.kvs);
   writeFlag(writer, 24, parts.more);
   writeNumber(writer, 32, parts.count);
 }
@@ -230,13 +253,30 @@ function writePut(writer: Writer, prefix: HeaderPrefix, parts: PutParts): void {
 }
 
 function sizeDeleteRange(prefix: HeaderPrefix, parts: DeleteRangeParts): number {
-  return sizeHeader(prefix, parts.revision) + sizeNumber(parts.deleted) + sizeMessages(parts.prevKvs);
+  return sizeHeader(prefix, parts.revision) + sizeNumber(parts.deleted) + sizeRows(parts.prevKvs);
 }
 
 function writeDeleteRange(writer: Writer, prefix: HeaderPrefix, parts: DeleteRangeParts): void {
   writeHeader(writer, prefix, parts.revision);
   writeNumber(writer, 16, parts.deleted);
-  writeMessages(writer, 26, parts.prevKvs);
+  writeRows(writer, rowTags.prevKvs, parts.prevKvs);
+}
+
+function sizeRows(rows: ResponseRows): number {
+  let size = 0;
+  for (const row of rows) size += row instanceof PackedRows ? row.encoded.length : 1 + sizeDelimited(row.length);
+  return size;
+}
+
+function writeRows(writer: Writer, tag: number, rows: ResponseRows): void {
+  for (const row of rows) {
+    if (row instanceof PackedRows) {
+      writer.raw(row.encoded);
+    } else {
+      writer.byte(tag);
+      writer.bytes(row);
+    }
+  }
 }
 
 function sizeTxn(prefix: HeaderPrefix, revision: number, parts: TxnParts): number {
