@@ -53,6 +53,26 @@ describe('compaction retains', () => {
     expect(rows(f)).toEqual(['4']);
   });
 
+  test('the size of those tombstones, across a restart and until the next compaction has finished', async () => {
+    const f = await Fixture.open();
+    for (const key of ['earlier', 'a/1', 'a/22', 'later']) f.put(key);
+    f.delete('earlier');
+    const txn = f.store.write();
+    txn.deleteRange('a/', 'a0');
+    txn.end();
+    f.delete('later');
+    expect(f.store.retainedTombstoneBytes).toBe(0);
+    await compactAndWait(f, 7);
+    // A tombstone takes 34 bytes more than its key.
+    expect(f.store.retainedTombstoneBytes).toBe(2 * 34 + 'a/1a/22'.length);
+    await f.crash();
+    f.put('b');
+    const { done } = f.store.compact(9);
+    expect(f.store.retainedTombstoneBytes).toBe(2 * 34 + 'a/1a/22'.length);
+    await f.clock.settle(done);
+    expect(f.store.retainedTombstoneBytes).toBe(0);
+  });
+
   test('only the tombstone of a key put and deleted in one transaction', async () => {
     const f = await Fixture.open();
     const txn = f.store.write();

@@ -7,6 +7,7 @@
  *
  * Sizes are bytes in use: pages that compaction empties do not count, but partly empty pages and
  * staged writes do. etcd measures the file size, so it only regains space through defragmentation.
+ * The tombstones that a compaction retains at its own revision do not count either.
  */
 import type { Logger, Meter } from '@quorate/base';
 import type { PutRequest, RequestOp, TxnRequest } from '@quorate/proto';

@@ -2,7 +2,7 @@
  * Tests the quota with one and three members. A full cluster rejects writes that need space, serves
  * everything else, and recovers only when the alarm is disarmed.
  */
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { type CommandResult, runKvctlHere } from '../../support/cli/kvctl.ts';
 import { RawClient } from '../../support/clients/raw-client.ts';
 import { KvdCluster, type KvdProcess, waitFor } from '../../support/servers/kvd-process.ts';
@@ -53,6 +53,38 @@ function kvctlAt(cluster: KvdCluster, words: string): Promise<CommandResult> {
 async function expectAllReject(clients: readonly RawClient[]): Promise<void> {
   for (const client of clients) await expect(client.put('more', 'x')).rejects.toMatchObject(noSpace);
 }
+
+test.for([
+  ['manually', []],
+  ['automatically', ['--auto-compaction-on-nospace']],
+] as const)('a store that is full of long keys recovers %s after one prefix delete', async ([, flags]) => {
+  const cluster = await KvdCluster.create(3);
+  onTestFinished(() => cluster.close());
+  startAll(cluster, quotaBytes, flags);
+  await cluster.healthy();
+  const clients = cluster.members.map((member) => new RawClient(member.endpoint));
+  onTestFinished(() => {
+    for (const client of clients) client.close();
+  });
+  const filling = async (): Promise<void> => {
+    for (let i = 0; i < (2 * quotaBytes) / 900; i += 50) {
+      const keys = Array.from({ length: 50 }, (_, j) => `${j % 5 < 2 ? 'old' : 'new'}/${'x'.repeat(900)}${i + j}`);
+      const puts = keys.map((key) => clients[0]!.put(key, ''));
+      await Promise.allSettled(puts);
+      await Promise.all(puts);
+    }
+  };
+  await expect(filling()).rejects.toMatchObject(noSpace);
+  await kvctlAt(cluster, 'del old/ --prefix');
+  if (flags.length === 0) {
+    const { revision } = (await clients[0]!.range({ key: Buffer.from('a') })).header!;
+    for (const command of [`compaction ${revision} --physical`, 'defrag --cluster', 'alarm disarm'])
+      expect(await kvctlAt(cluster, command)).toMatchObject({ code: 0 });
+  }
+  await cluster.healthy();
+  for (const client of clients) await client.put('more', Buffer.alloc(valueBytes));
+  expect(await kvctlAt(cluster, 'alarm list')).toMatchObject({ code: 0, stdout: '' });
+});
 
 // The tests run in order, and each starts with the full store that the previous one left.
 describe.each([1, 3])('a cluster of size %i', (size) => {

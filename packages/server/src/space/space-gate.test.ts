@@ -15,6 +15,7 @@ const timeoutMs = 5_000;
 let clock: ManualClock;
 let inUseBytes: number;
 let stagedBytes: number;
+let retainedTombstoneBytes: number;
 /** The effect of a running defragmentation. */
 let copy: { withheldBytes: number; reclaimableBytes: number };
 let alarms: MemberId[];
@@ -31,6 +32,7 @@ beforeEach(() => {
   clock = new ManualClock();
   inUseBytes = 0;
   stagedBytes = 0;
+  retainedTombstoneBytes = 0;
   copy = { withheldBytes: 0, reclaimableBytes: 0 };
   alarms = [];
   members = [1n, 2n, 3n];
@@ -51,7 +53,7 @@ function gate(disarms = true, disk?: SpaceGateOptions['disk']): SpaceGate {
       list: () => alarms.map((memberID) => AlarmMember.create({ memberID, alarm: AlarmType.NOSPACE })),
     },
     members: { has: (id: MemberId) => members.includes(id) },
-    store: { isCompacting: false },
+    store: { isCompacting: false, retainedTombstoneBytes },
   };
   return new SpaceGate({
     memberId: me,
@@ -141,6 +143,14 @@ test('disarms the alarm when 5% of the quota is free, and resumes the waiting wr
   proposed[1]!.decide();
   expect(alarms).toEqual([]);
   expect(outcomes).toEqual(['write: made']);
+});
+
+test('disarms the alarm and admits writes if only retained tombstones fill the quota', () => {
+  [alarms, inUseBytes, retainedTombstoneBytes, hasHistory] = [[me], 1_000, 400, false];
+  const space = gate();
+  request(space, 'write', 300);
+  proposed[0]!.decide();
+  expect({ alarms, outcomes }).toEqual({ alarms: [], outcomes: ['write: made'] });
 });
 
 test('the leader disarms the alarm of a removed member', () => {
