@@ -30,6 +30,7 @@ function backloggedQueues(memory?: { ignores(): boolean; admits(write: Write): b
     maxTxnOps: 128,
     access: { propose: (_call, { put }) => void outcomes.push(String(put!.key)) },
     proposals: { isBacklogged: false },
+    leases: () => undefined,
     space: { admits: () => true, wait: () => {} },
     leadership: { timeoutError: () => new KvError('timeout') },
   });

@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { MemoryBackendFactory } from '@quorate/backend';
 import { MemoryDisk, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
-import { op } from '@quorate/client';
+import { compare, op } from '@quorate/client';
 import { Calls } from '@quorate/client/internal';
 import { kvService, PutRequest, RequestId, Status, services } from '@quorate/proto';
 import type { Reply, UnaryHandler } from '@quorate/rpc';
@@ -17,13 +17,14 @@ import { memberServices } from '../services/services.ts';
 import { type ManualMember, manualMember } from '../testing/manual-member.ts';
 import { HistoryCompactor } from './history-compactor.ts';
 import type { WriteCall } from './write.ts';
-import { queuedWritesMax, writesInFlightMax } from './write-queue.ts';
+import { longShortageMs, queuedWritesMax, writesInFlightMax } from './write-queue.ts';
 
 const { put, txn, deleteRange, range } = kvService.methods;
 const { leaseGrant, leaseRevoke } = services.lease.methods;
 const quotaBackendBytes = 1e9;
 const requestTimeoutMs = 7_000;
 const key = Buffer.from('k');
+const otherKey = Buffer.from('other');
 const small = { key, value: Buffer.from('small') };
 const large = { key, value: Buffer.alloc(100_000) };
 
@@ -111,16 +112,46 @@ describe.for([
     expect(await outcomesAfter()).toEqual(['large', 'put', 'delete', 'txn', 'grant']);
   });
 
-  test('writes that need no space overtake those that lack it, in their own order', async () => {
+  test('no write overtakes another during a short wait for space', async () => {
+    for (let round = 0; round < 2; round++) {
+      freeBytes = 0;
+      track('put', calls.unary(put, large));
+      track('delete', calls.unary(deleteRange, { key: otherKey }));
+      expect(await outcomesAfter(longShortageMs - 200)).toEqual([]);
+      freeBytes = quotaBackendBytes;
+      expect(await outcomesAfter()).toEqual(['put', 'delete']);
+    }
+  });
+
+  test('during a long wait, writes that need no space overtake those of other keys, in their own order', async () => {
     freeBytes = 0;
     track('large', calls.unary(put, large));
-    track('delete', calls.unary(deleteRange, { key }));
+    track('delete', calls.unary(deleteRange, { key: otherKey }));
     track('small', calls.unary(put, small));
     track('revoke', calls.unary(leaseRevoke, { id: 1n }));
-    track('txn', calls.unary(txn, { success: [op.delete('k')] }));
-    expect(await outcomesAfter()).toEqual(['delete', 'revoke', 'txn']);
+    track('txn', calls.unary(txn, { success: [op.delete(otherKey)] }));
+    expect(await outcomesAfter(longShortageMs + 100)).toEqual(['delete', 'revoke', 'txn']);
+    track('later', calls.unary(deleteRange, { key: otherKey }));
+    expect(await outcomesAfter(50)).toEqual(['later']);
+    track('put of other', calls.unary(put, { key: otherKey }));
+    track('delete of other', calls.unary(deleteRange, { key: otherKey }));
+    expect(await outcomesAfter()).toEqual([]);
     freeBytes = quotaBackendBytes;
-    expect(await outcomesAfter()).toEqual(['large', 'small']);
+    expect(await outcomesAfter()).toEqual(['large', 'small', 'put of other', 'delete of other']);
+  });
+
+  test.for<[string, () => Promise<unknown>]>([
+    ['a delete', () => calls.unary(deleteRange, { key })],
+    ['a range delete', () => calls.unary(deleteRange, { key: Buffer.from('a'), rangeEnd: Buffer.from('\0') })],
+    ['a transaction', () => calls.unary(txn, { compare: [compare.version(key, '>', 0)], success: [op.delete('a')] })],
+    ['a revocation', () => calls.unary(leaseRevoke, { id: 1n })],
+  ])('%s never overtakes a put of its key', async ([, send]) => {
+    await host.until(calls.unary(put, { ...small, lease: 1n }));
+    track('put', calls.unary(put, large));
+    track('later', send());
+    expect(await outcomesAfter(2 * longShortageMs)).toEqual([]);
+    freeBytes = quotaBackendBytes;
+    expect(await outcomesAfter()).toEqual(['put', 'later']);
   });
 
   test('a waiting write delays no read and no other connection', async () => {
@@ -268,8 +299,8 @@ describe('embedded calls', () => {
     const calls = connect();
     freeBytes = 0;
     const puts = Array.from({ length: writesInFlightMax + 1 }, () => calls.unary(put, small));
-    track('delete', calls.unary(deleteRange, { key }));
-    expect(await outcomesAfter()).toEqual(['delete']);
+    track('delete', calls.unary(deleteRange, { key: otherKey }));
+    expect(await outcomesAfter(longShortageMs + 100)).toEqual(['delete']);
     freeBytes = quotaBackendBytes;
     await host.until(Promise.all(puts));
   });
