@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import fc from 'fast-check';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { type NumberedEntry, withCheckedInput } from './checked-input.ts';
-import { endLine, formatEntry, formatHeader, parseLine } from './format.ts';
+import { endLine, formatEntry, formatHeader, parseLine, sampledEndLine } from './format.ts';
 
 const options = { lineBytesMax: 1_000, requestBytesOf: () => 0, onProgress: () => {} };
 const start = formatHeader(7);
@@ -51,6 +51,10 @@ test.each([
   ['', '"value":""'],
   ['{"a": 1}', '"value":"{\\"a\\": 1}"'],
   ['[9007199254740993]', '"value":"[9007199254740993]"'],
+  ['1700000000000000000', '"value":"1700000000000000000"'],
+  ['{"ns":[-1700000000000000000]}', '"value":"{\\"ns\\":[-1700000000000000000]}"'],
+  ['[9007199254740991,"1700000000000000000"]', '"json":[9007199254740991,"1700000000000000000"]'],
+  ['"\\ud83d"', '"value":"\\"\\\\ud83d\\""'],
   ['"\x9b"', '"value":"\\"\\u009b\\""'],
   ['\0', '"valueBase64":"AA=="'],
 ])('formats the value %j as %s', (value, field) => {
@@ -65,7 +69,7 @@ test('stores inline JSON as it is written', async () => {
 
 // In UTF-16, the two characters after `é` have a newline's bytes at an odd offset.
 const value = 'é\u0a05\u0100\u0a05😀';
-const clean = `${start}\n${a}\n{"key":"b","value":"${value}"}\n${endLine}\n`;
+const clean = `${start}\n${a}\n{"key":"b","value":"${value}"}\n${sampledEndLine}\n`;
 const windows = `\ufeff${clean.replaceAll('\n', '\r\n')}`;
 
 test.each([
@@ -82,6 +86,41 @@ test.each([
   }
 });
 
+const decodedAs = (codePage: string) => (text: string) => new TextDecoder(codePage).decode(Buffer.from(text));
+
+test.each([
+  ['decoded as Windows-1252', decodedAs('windows-1252')],
+  ['decoded as code page 866', decodedAs('ibm866')],
+  [
+    'decoded as Latin-1, and saved as UTF-16',
+    (text: string) => Buffer.from(`\ufeff${decodedAs('latin1')(text)}`, 'utf16le'),
+  ],
+  ['reduced to ASCII', (text: string) => text.replace(/[^\n -~]/g, '?')],
+  ['reduced to Latin-1', (text: string) => text.replace(/[^\n -\xff]/g, '?')],
+  ['reduced to 16-bit characters', (text: string) => text.replace(/\p{Emoji_Presentation}/gu, '?')],
+])('rejects a dump that was %s, even if an intact one follows', async (_, convert) => {
+  await expect(read(convert(`${clean}${start}\n${endLine}\n`))).rejects.toThrow(/^line 4: .* has garbled the text/);
+});
+
+test('accepts a dump without a sample, as 0.18.0 wrote it, and one whose text a tool has escaped', async () => {
+  const escaped = clean.replace(/[^\n -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  for (const dump of [clean.replace(sampledEndLine, endLine), escaped])
+    expect((await read(dump)).map((entry) => String(entry.value))).toEqual(['1', value]);
+});
+
+test('names the command for a snapshot', async () => {
+  await expect(read(Buffer.from('QRMSNAP1\x01\0\0\0\n\xff', 'latin1'))).rejects.toThrow(
+    /^line 1: the input is binary.* snapshot restore/,
+  );
+});
+
+test('rejects an endless line without joining its chunks', async () => {
+  const concat = vi.spyOn(Buffer, 'concat');
+  onTestFinished(() => concat.mockRestore());
+  await expect(read('{'.repeat(2_000), 100)).rejects.toThrow('line 1: the line is longer than 1000 bytes');
+  expect(Math.max(...concat.mock.results.map(({ value }) => value.length))).toBe(100);
+});
+
 test('accepts concatenated dumps, appended lines and any order', async () => {
   const entries = await read([start, b, endLine, start, endLine, a].join('\n'));
   expect(entries.map(({ key, lineNumber }) => `${key}:${lineNumber}`)).toEqual(['b:2', 'a:6']);
@@ -89,7 +128,10 @@ test('accepts concatenated dumps, appended lines and any order', async () => {
 
 test.each([
   ['{"key":"c","val', 'expected one JSON object'],
-  ['[]', 'expected one JSON object'],
+  ['7', 'expected one JSON object'],
+  ['[', "found an array; convert it with jq -c '"],
+  ['{', 'pass -c to jq'],
+  ['{"dump":"start","version":1,"ttl":600}', 'cannot have "ttl".*if .dump then . else'],
   ['{}', 'exactly one of the fields key, keyBase64'],
   ['{"key":"","value":""}', 'the key is empty'],
   ['{"key":"c","value":"","json":1}', 'exactly one of the fields value, json, valueBase64'],

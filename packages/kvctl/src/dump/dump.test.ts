@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 import { FakeCluster } from '../testing/fake-io.ts';
 import type { CheckedInput } from './checked-input.ts';
 import { Dumper } from './dumper.ts';
-import { type Entry, endLine, formatHeader } from './format.ts';
+import { type Entry, endLine, formatHeader, sampledEndLine } from './format.ts';
 import { Loader } from './loader.ts';
 
 const running = new AbortController().signal;
@@ -27,6 +27,23 @@ const lastPage = `{"key":"k/last","value":"old"}\n${endLine}\n`;
 
 test('dumps one revision while keys change', async () => {
   expect(await dumpTwoPages((cluster) => cluster.put('k/last', 'new'))).toBe(lastPage);
+});
+
+test('ends with the encoding sample if any page is not ASCII', async () => {
+  const cluster = new MiniCluster();
+  cluster.apply([op.put('a', 'São Paulo'), ...Array.from({ length: 1_000 }, (_, i) => op.put(`k/${i}`, ''))]);
+  const pieces: string[] = [];
+  for await (const piece of new Dumper(cluster.client(), {}).pieces(Buffer.alloc(0))) pieces.push(piece);
+  expect(pieces.slice(2)).toEqual(['{"key":"k/999","value":""}\n', `${sampledEndLine}\n`]);
+});
+
+test('writes nothing of a garbled dump from a pipe', async () => {
+  const dump = `${formatHeader(2)}\n{"key":"São Paulo","value":""}\n${sampledEndLine}\n`;
+  const requests: unknown[] = [];
+  const stdin = dump.replace(/[^\n -~]/g, '?');
+  const result = await new FakeCluster().run('load --overwrite', { stdin, onRequest: () => requests.push('request') });
+  expect(result).toMatchObject({ code: 3, stderr: expect.stringMatching(/line 3: .*garbled.*Nothing was written/s) });
+  expect(requests).toEqual([]);
 });
 
 test('continues after a compaction only if the unread keys are unchanged', async () => {

@@ -21,6 +21,9 @@ const encodings = {
   'utf-16be': { mark: Buffer.of(0xfe, 0xff), newline: Buffer.of(0, 0x0a), unitBytes: 2 },
 } as const satisfies Record<string, Encoding>;
 
+/** Snapshots and archives have a zero byte within this many bytes. */
+const headerBytes = 64;
+
 /** Yields the lines that each chunk completes. Accepts what `decodeText` does. Throws LineError. */
 export async function* textLines(chunks: AsyncIterable<Uint8Array>, lineBytesMax: number): AsyncGenerator<TextLine[]> {
   let encoding: Encoding | undefined;
@@ -34,22 +37,35 @@ export async function* textLines(chunks: AsyncIterable<Uint8Array>, lineBytesMax
     return lines.filter(({ text }) => text !== '');
   };
   for await (const chunk of chunks) {
+    // In UTF-16, a newline can span two chunks.
+    const mayEndLine = chunk.includes(0x0a) || pending.at(-1)?.at(-1) === 0x0a;
     pending.push(chunk);
     pendingBytes += chunk.length;
-    // Joining the chunks of a long line each time would take quadratic time.
-    if (pendingBytes < 2 || (encoding && !chunk.includes(0x0a) && pendingBytes <= lineBytesMax * encoding.unitBytes))
-      continue;
-    const rest = Buffer.concat(pending);
-    encoding ??= encodings[markedEncoding(rest) ?? 'utf-8'];
-    const end = lineEnds(rest, encoding).at(-1) ?? 0;
-    if (end > 0) yield decode(rest.subarray(0, end));
-    pending = [rest.subarray(end)];
-    pendingBytes = rest.length - end;
+    if (pendingBytes < 2) continue;
+    encoding ??= encodingOf(Buffer.concat(pending));
+    // Joining the chunks of an unfinished line would take quadratic time, and twice the memory.
+    if (mayEndLine) {
+      const rest = Buffer.concat(pending);
+      const end = lineEnds(rest, encoding).at(-1) ?? 0;
+      if (end > 0) yield decode(rest.subarray(0, end));
+      pending = [rest.subarray(end)];
+      pendingBytes = rest.length - end;
+    }
     if (pendingBytes > lineBytesMax * encoding.unitBytes) {
-      throw new LineError(nextNumber, `the line is longer than ${lineBytesMax} bytes; raise --max-request-bytes`);
+      const advice = 'put one JSON object on each line, or raise --max-request-bytes for a larger value';
+      throw new LineError(nextNumber, `the line is longer than ${lineBytesMax} bytes; ${advice}`);
     }
   }
   yield decode(Buffer.concat(pending));
+}
+
+function encodingOf(start: Buffer): Encoding {
+  const marked = markedEncoding(start);
+  if (marked === undefined && start.subarray(0, headerBytes).includes(0)) {
+    const advice = 'use kvctl snapshot restore for a snapshot, unpack an archive, or save text as UTF-8';
+    throw new LineError(1, `the input is binary, or UTF-16 without a byte order mark; ${advice}`);
+  }
+  return encodings[marked ?? 'utf-8'];
 }
 
 /** Returns the offset after each newline. */
