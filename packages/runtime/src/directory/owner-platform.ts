@@ -15,7 +15,7 @@ export interface ExclusiveOpen {
 }
 
 export interface OwnerPlatform {
-  /** Undefined if the socket is the only lock. */
+  /** Undefined if the directory is locked with flock(2) instead. */
   readonly exclusiveOpen: ExclusiveOpen | undefined;
   /** Maximum length of a socket file's path (unix(7)), or 0 if Node.js supports no socket files. */
   readonly socketBytesMax: number;
