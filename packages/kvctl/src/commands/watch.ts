@@ -175,6 +175,8 @@ async function runForEach(
   command: readonly ByteString[],
   { header, events }: { header: ResponseHeader; events: readonly Event[] },
 ): Promise<void> {
+  // The command writes to the same output, and must not overtake its events.
+  await terminal.flush();
   for (const event of events) {
     const env = {
       ETCD_WATCH_REVISION: String(header.revision),
