@@ -1,4 +1,6 @@
 #!/usr/bin/env node
+// Until it has a handler, this signal makes Node.js open a debugger, so nothing precedes this line.
+process.on('SIGUSR1', () => {});
 const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < 20 || (major === 20 && minor < 19)) {
   console.error(`kvd needs Node.js 20.19 or newer, this is ${process.version}`);

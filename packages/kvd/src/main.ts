@@ -34,8 +34,6 @@ export { tuneGarbageCollection } from '@quorate/runtime';
 export async function main(args: readonly string[], environment: NodeJS.ProcessEnv): Promise<boolean> {
   // Only the daemon's user may access the files it creates.
   process.umask(0o077);
-  // Without a handler, Node.js starts the inspector on this signal.
-  process.on('SIGUSR1', () => {});
   try {
     const command = parseCommand(args, environment);
     if (command.run === 'help') console.log(helpText());

@@ -2,7 +2,7 @@
  * `kvctl standby run --watchdog` with a fake device, which simulates a reset by killing the host's
  * processes.
  */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
@@ -72,6 +72,15 @@ function parentOf(pid: number): number | undefined {
   }
 }
 
+/** Returns whether the process has a listening TCP socket, as a debugger does. */
+function isListening(pid: number): boolean {
+  const files = readdirSync(`/proc/${pid}/fd`).map((fd) => readlinkSync(`/proc/${pid}/fd/${fd}`));
+  const sockets = readFileSync(`/proc/${pid}/net/tcp`, 'latin1')
+    .split('\n')
+    .map((line) => line.trim().split(/ +/));
+  return sockets.some((fields) => fields[3] === '0A' && files.includes(`socket:[${fields[9]}]`));
+}
+
 function signal(pid: number, name: NodeJS.Signals): void {
   try {
     process.kill(pid, name);
@@ -111,6 +120,24 @@ test('keeps the device open when the guard is killed before cleanup has finished
   expect(device.unexpectedCloses).toBe(0);
 });
 
+test('SIGUSR1 to all helper processes opens no debugger, and leaves the watchdog armed', options, async () => {
+  device.close();
+  device = new WatchdogPipe(join(directory, 'slow-device'), 300_000, reset);
+  start('a', ...flags());
+  const { pid: program, guard } = await begun(1);
+  const runner = runners.get('a')!;
+  const children = processIds().filter((pid) => parentOf(pid) === guard);
+  const helpers = [runner.pid!, guard, ...children];
+  // The dead man's switch, the holder of the device, and the program's reaper.
+  expect(children).toHaveLength(3);
+  for (const pid of helpers) process.kill(pid, 'SIGUSR1');
+  const pings = `${device.written}....`;
+  await waitFor('four more pings', 30_000, async () => device.written.length >= pings.length || undefined);
+  expect(device.written).toMatch(/^V?\.+$/);
+  expect([program, ...helpers].filter((pid) => parentOf(pid) === undefined)).toEqual([]);
+  expect(helpers.filter(isListening)).toEqual([]);
+});
+
 test('disarms the watchdog at startup after all processes were killed', options, async () => {
   device.close();
   device = new WatchdogPipe(join(directory, 'slow-device'), 300_000, reset);
@@ -132,6 +159,6 @@ test('does not reset the host when the guard is killed or after a graceful stop'
   await begun(2);
   runners.get('a')!.signal('SIGTERM');
   expect(await runners.get('a')!.exited()).toBe(0);
-  await waitFor('the end of the second run', 30_000, async () => (/\.V\.+V$/.test(device.written) ? true : undefined));
+  await waitFor('the end of the second run', 30_000, async () => (/\.V+\.+V$/.test(device.written) ? true : undefined));
   expect(resets).toBe(0);
 });

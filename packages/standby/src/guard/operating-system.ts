@@ -17,7 +17,18 @@ export interface OperatingSystem {
     'pid' | 'platform' | 'env' | 'execPath' | 'kill' | 'exit' | 'on' | 'stderr' | 'connected' | 'send' | 'disconnect'
   >;
   readonly fs: Pick<typeof fs, `${FileCall | LinkCall | DescriptorCall}Sync`>;
+  /** The flags of a helper process that runs Node.js. */
+  readonly nodeFlags: readonly string[];
   spawn(file: string, args: readonly string[], options: SpawnOptions): ChildProcess;
 }
 
-export const realSystem: OperatingSystem = { clock: hostClock, process, fs, spawn };
+export const realSystem: OperatingSystem = {
+  clock: hostClock,
+  process,
+  fs,
+  // Keeps SIGUSR1 from opening a debugger before the helper has a handler. Node.js 20 lacks the flag.
+  get nodeFlags() {
+    return ['--disable-sigusr1'].filter((flag) => process.allowedNodeEnvironmentFlags.has(flag));
+  },
+  spawn,
+};

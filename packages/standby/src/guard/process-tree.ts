@@ -133,7 +133,7 @@ export class ProcessTree implements Processes {
   }
 }
 
-export function signalProcess(os: OperatingSystem, pid: number, signal: NodeJS.Signals | 0): boolean {
+function signalProcess(os: OperatingSystem, pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     os.process.kill(pid, signal);
     return true;

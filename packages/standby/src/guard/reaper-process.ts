@@ -48,7 +48,7 @@ export class ReaperProcess implements Processes {
   constructor(os: OperatingSystem, program: string, { isForeground }: Pick<ReaperTask, 'isForeground'>) {
     this.#os = os;
     try {
-      this.#child = os.spawn(os.process.execPath, [program], {
+      this.#child = os.spawn(os.process.execPath, [...os.nodeFlags, program], {
         stdio: ['ignore', 'ignore', 'ignore', 'ipc', 0, 1, 2],
         detached: !isForeground,
       });

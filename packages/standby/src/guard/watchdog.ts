@@ -4,13 +4,15 @@
  *
  * Linux treats both opening the device and closing it without the magic character as a ping, and
  * some drivers stop the timer on any close. A holder process therefore shares the descriptor, so
- * that the device stays open if the guard is killed.
+ * that the device stays open if the guard is killed. The holder never writes, so no signal can make
+ * it disarm the device. Only a process that knows that the program has stopped writes the magic character.
  */
 import type { ChildProcess } from 'node:child_process';
 import { constants, type Stats } from 'node:fs';
 import type { Timer } from '@quorate/base';
 import type { OperatingSystem } from './operating-system.ts';
 import type { Argv, LeaseLimits, WatchdogPlan } from './protocol.ts';
+import { ignoredSignals } from './shell-signals.ts';
 
 /** Short, so that the last ping is close to the latest safe time. */
 const pingIntervalMs = 250;
@@ -18,14 +20,25 @@ const pingIntervalMs = 250;
 const magicClose = 'V';
 
 /**
- * Keeps descriptor 3 open, and disarms the device on SIGUSR1. Its input closes when the guard dies.
+ * Keeps descriptor 3 open. Its input closes when the guard dies.
  * It then waits for `$1` tenths of a second, by which time the host has been reset.
  */
-const holderScript = `trap 'printf ${magicClose} >&3; exit' USR1
-trap '' TERM INT HUP
+const holderScript = `trap '' ${ignoredSignals}
 read -r line
 left=$1
 while [ $((left -= 1)) -ge 0 ]; do sleep 0.1 3>&-; done`;
+
+/**
+ * Disarms the device `$1`, and kills its holder `$2`. A named pipe gets the magic character before its
+ * last close. A kernel device can be opened only after the holder has exited, so that is retried for 5 s.
+ */
+const disarmScript = [
+  `disarm() { { [ -c "$1" ] || [ -p "$1" ]; } && printf ${magicClose} 1<>"$1"; }`,
+  'kill -0 "$2" || exit',
+  'if disarm "$1"; then left=0; else left=100; fi',
+  'kill -KILL "$2"',
+  'while [ $((left -= 1)) -ge 0 ] && ! disarm "$1"; do sleep 0.05; done',
+].join('; ');
 
 export class Watchdog {
   readonly #plan: WatchdogPlan;
@@ -64,7 +77,7 @@ export class Watchdog {
 
   /** Disarms the device from another process after the guard was killed. */
   get disarmCommand(): Argv {
-    return ['/bin/sh', '-c', 'kill -USR1 "$1"', 'sh', String(this.holderPid)];
+    return ['/bin/sh', '-c', disarmScript, 'sh', this.#plan.device, String(this.holderPid)];
   }
 
   renewed(limits: LeaseLimits): void {

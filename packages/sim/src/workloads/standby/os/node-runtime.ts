@@ -59,6 +59,7 @@ export class NodeRuntime {
       clock: this.#clock(),
       process: this.#process as unknown as OperatingSystem['process'],
       fs: fileSystemOf(self),
+      nodeFlags: [],
       spawn: (file, args, options) => this.#spawn(file, args, options) as ChildProcess,
     };
   }

@@ -53,10 +53,7 @@ export function deadManSwitch(self: OsProcess, recordEnd: string, exec: Exec): I
       if (hasFailed && host.processes.has(Number(words.at(-1)))) self.after(retryMs, () => run(loop));
       else run(rest.slice(1));
     } else if (name === '$undo_failed' && !hasFailed) {
-      self.after(1, () => {
-        host.kill(Number(words.at(-1)), 'SIGUSR1');
-        run(rest);
-      });
+      self.after(1, () => disarm(self, Number(words.at(-1)), () => run(rest)));
     } else self.exit([0, null]);
   };
   let last = '';
@@ -69,17 +66,30 @@ export function deadManSwitch(self: OsProcess, recordEnd: string, exec: Exec): I
   };
 }
 
-/** Keeps the device open, disarms it on SIGUSR1, and exits `tenths` / 10 s after its input ends. */
+/** Keeps the device open, and exits `tenths` / 10 s after its input ends. */
 export function watchdogHolder(self: OsProcess, tenths: number): Input {
   const { watchdog } = self.host;
   watchdog.share(self.pid);
   self.onExit(() => watchdog.close(self.pid));
   ignoreSignals(self);
-  self.handlers.set('SIGUSR1', () => {
-    watchdog.write('V');
-    self.exit([0, null]);
-  });
   return { write: () => {}, close: () => self.after(tenths * 100, () => self.exit([0, null])) };
+}
+
+/** Kills the holder, and then reopens the device to disarm it. The shell can be killed between the two. */
+function disarm(self: OsProcess, holder: number, onEnd: () => void): void {
+  const { host, pid } = self;
+  if (!host.kill(holder, 'SIGKILL')) {
+    onEnd();
+    return;
+  }
+  self.after(scanIntervalMs, () => {
+    if (!host.watchdog.isOpen) {
+      host.watchdog.open(pid);
+      host.watchdog.write('V');
+      host.watchdog.close(pid);
+    }
+    onEnd();
+  });
 }
 
 export function ignoreSignals({ handlers }: OsProcess): void {

@@ -24,8 +24,12 @@ export class WatchdogDevice {
     return this.#timer !== undefined;
   }
 
+  get isOpen(): boolean {
+    return this.#holders.size > 0;
+  }
+
   open(pid: number): void {
-    if (this.#holders.size > 0) throw Object.assign(new Error('EBUSY: resource busy'), { code: 'EBUSY' });
+    if (this.isOpen) throw Object.assign(new Error('EBUSY: resource busy'), { code: 'EBUSY' });
     this.share(pid);
     this.write('');
   }
