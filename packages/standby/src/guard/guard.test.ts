@@ -22,7 +22,7 @@ async function afterRun() {
     return child;
   };
   const fs = { readdirSync: () => [], readFileSync: () => '' };
-  new Guard({ clock, process, fs, spawn } as unknown as OperatingSystem, 'reaper.js').start();
+  new Guard({ clock, process, fs, spawn, nodeFlags: [] } as unknown as OperatingSystem, 'reaper.js').start();
   process.emit('message', { kind: 'prepare', reaperCount: 2 });
   const prepared = [...reapers];
   const plan = { steps: [service('db'), service('program')], stopTimeoutMs: 1_000 };
