@@ -45,11 +45,12 @@ test('`quorate/client` loads only the client, and `quorate` adds the server', as
   expect(await loadedBy("import 'quorate';")).toEqual([['client', 'server']]);
 });
 
-test('only a member with a data directory loads lmdb and koffi, and only in its own thread', async () => {
+test('only a member with a data directory loads lmdb and koffi, and lmdb only in its own thread', async () => {
   expect(await loadedBy(useStore('{ inMemory: true }'))).toEqual([['client', 'server']]);
   expect(await loadedBy(useStore('{ dataDir }'))).toEqual([['client', 'server', 'lmdb', 'koffi']]);
   expect(await loadedBy(useStore('{ dataDir, thread: true }'))).toEqual([
-    ['client', 'server'],
+    // The application's thread locks the directory.
+    ['client', 'server', 'koffi'],
     ['client', 'server', 'lmdb', 'koffi'],
   ]);
 });
