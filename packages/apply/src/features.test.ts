@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { type Codec, CompactionRequest, InternalRaftRequest, MemberRecord } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { type Feature, isAtLeast, newFields, oldestPeerVersion, release, versionFor } from './features.ts';
+import { type Feature, isAtLeast, newFields, baselineVersion, oldestPeerVersion, release, versionFor } from './features.ts';
 import { oldestLogFields, oldestRequestFields } from './testing/log-fields.ts';
 
 test('compares versions numerically and treats a missing version as 0.1.0', () => {
@@ -11,6 +11,10 @@ test('compares versions numerically and treats a missing version as 0.1.0', () =
   expect(isAtLeast('0.9.2', '0.9.3')).toBe(false);
   expect(isAtLeast('', '0.1.0')).toBe(true);
   expect(isAtLeast('', '0.1.1')).toBe(false);
+});
+
+test('the oldest peer can open a store with the baseline version', () => {
+  expect(isAtLeast(oldestPeerVersion, baselineVersion)).toBe(true);
 });
 
 test('a request requires the highest version among the features it uses', () => {
@@ -25,16 +29,16 @@ test('a request requires the highest version among the features it uses', () => 
   expect([1, 2, 3, 4].map(needs)).toEqual([undefined, '0.2.0', '0.9.0', '0.10.0']);
 });
 
-test('a request kind declares a version exactly if the oldest peer does not know it', () => {
+test('a request kind declares a version exactly if the baseline version does not know it', () => {
   for (const { property, message } of InternalRaftRequest.fields) {
     const since = versionFor(InternalRaftRequest.create({ [property]: message!().create() }), release.features);
-    expect(isAtLeast(oldestPeerVersion, since ?? oldestPeerVersion), property).toBe(
+    expect(isAtLeast(baselineVersion, since ?? baselineVersion), property).toBe(
       oldestRequestFields.includes(property),
     );
   }
 });
 
-test('every log field that the oldest peer does not know declares its version', () => {
+test('every log field that the baseline version does not know declares its version', () => {
   const later = [...loggedMessages()].flatMap(({ name, fields }) => {
     // A new message inherits the version of its request kind.
     const known = oldestLogFields[name]?.split(' ');

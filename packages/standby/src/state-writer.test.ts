@@ -75,7 +75,7 @@ test('ignores an attempt that arrives after its retry and a deletion', async () 
   expect(await read()).toEqual([undefined, true, 1]);
 });
 
-test('leaves the last contents of a deleted file to members of 0.17.0, whose next save counts', async () => {
+test('keeps the last contents of a deleted file, and counts a later save without a writer record', async () => {
   const { cluster, clock, client, writer, read } = await setUp();
   await clock.settle(writer.saveFile({ bytes: Buffer.from('1'), modifiedMs: 5 }, {}));
   await clock.settle(writer.saveFile({ bytes: undefined, modifiedMs: 5 }, {}));

@@ -83,7 +83,7 @@ export class StateWriter {
 
   /**
    * Saves a file like {@link save}, and records this role as its writer. A deletion changes only
-   * that record: without a state, a member of 0.17.0 would start from its own file, however old.
+   * that record, and leaves the last contents in the store.
    */
   saveFile({ bytes, modifiedMs }: FileVersion, limits: Limits): Promise<void> {
     const writer = JSON.stringify({ token: this.#fence.token, modifiedMs, isDeleted: bytes === undefined });

@@ -1,5 +1,5 @@
 /**
- * The fields of all log messages as of `oldestPeerVersion`. Extend this list only when that version
+ * The fields of all log messages as of `baselineVersion`. Extend this list only when that version
  * is raised: tests treat any field missing from it as newer.
  */
 export const oldestLogFields: Readonly<Record<string, string>> = {
@@ -39,7 +39,7 @@ export const oldestLogFields: Readonly<Record<string, string>> = {
   'internalpb.SessionExpiry': 'index',
 };
 
-/** The fields of InternalRaftRequest as of `oldestPeerVersion`. */
+/** The fields of InternalRaftRequest as of `baselineVersion`. */
 export const oldestRequestFields: readonly string[] = [
   'header range put deleteRange txn compaction leaseGrant leaseRevoke alarm leaseCheckpoint authEnable',
   'authDisable authenticate authUserAdd authUserDelete authUserChangePassword authUserGrantRole',

@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { consistentIndexRow, MembershipStore, oldestPeerVersion, withNeeded } from '@quorate/apply';
+import { consistentIndexRow, MembershipStore, baselineVersion, withNeeded } from '@quorate/apply';
 import { type Backend, buckets, lmdbBackendFactory } from '@quorate/backend';
 import { type DiskFile, noCrashPoints, silentLogger, silentMeter, UnsupportedError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
@@ -40,7 +40,7 @@ async function filesOf(keyCount: number, change?: (store: Backend) => void): Pro
     for (const bucket of [buckets.auth, buckets.authUsers, buckets.authRoles, buckets.sessions]) {
       store.put(bucket, 'row', Buffer.from(bucket.name));
     }
-    MembershipStore.open(store).setClusterVersion(withNeeded(storageVersion, oldestPeerVersion));
+    MembershipStore.open(store).setClusterVersion(withNeeded(storageVersion, baselineVersion));
     for (let revision = 2; revision < 2 + keyCount; revision++) {
       const value = Buffer.alloc(revision % 50 === 0 ? 9_000 : 500, revision);
       const revisions = { createRevision: revision, modRevision: revision, version: 1 };

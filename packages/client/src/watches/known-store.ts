@@ -6,7 +6,7 @@ export class KnownStore {
   #identity: StoreIdentity | undefined;
   #isReplaced = false;
 
-  /** False on etcd and 0.17.0, and before the first watch is accepted. */
+  /** False on etcd, and before the first watch is accepted. */
   get hasIdentity(): boolean {
     return this.#identity !== undefined;
   }

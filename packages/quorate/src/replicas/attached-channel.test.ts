@@ -87,10 +87,14 @@ test('stops renewing once there are no gets', async () => {
   expect(renew).toHaveBeenCalledOnce();
 });
 
-test('sends every get to an owner without feeds, and asks it only once', async () => {
+test('sends every get to the owner while renewals fail, and then caches again', async () => {
   const { renew, isHitAfter } = attach();
-  renew.mockRejectedValue(new RpcError({ status: Status.UNIMPLEMENTED, details: '', endpoint: '', sent: true }));
+  const failure = new RpcError({ status: Status.UNAVAILABLE, details: '', endpoint: '', sent: true });
+  renew.mockRejectedValue(failure);
   const hits: boolean[] = [];
   for (const delayMs of [0, 0, 200, 200]) hits.push(await isHitAfter(delayMs));
-  expect([hits, renew.mock.calls.length]).toEqual([[false, false, false, false], 1]);
+  expect(hits).toEqual([false, false, false, false]);
+  renew.mockResolvedValue(encodeMessage({ feed: 'feed' }));
+  for (const delayMs of [200, 0, 0]) await isHitAfter(delayMs);
+  expect(await isHitAfter(0)).toBe(true);
 });

@@ -10,7 +10,7 @@ import { leadershipOfFirst } from '../testing/leadership.ts';
 import { openAccess } from '../testing/open-access.ts';
 import { LeaseIds, LeaseServer } from './lease-server.ts';
 
-/** Follower 1, with a record of the members that it queried. Only member 3 responds, as 0.17.0 does unless it `isStalled`. */
+/** Follower 1, with a record of the members that it queried. Only member 3 responds, and reports a stall only if it `isStalled`. */
 function setUp() {
   const clock = new ManualClock();
   const leadership = leadershipOfFirst(clock, () => 0);
@@ -74,7 +74,7 @@ async function renewDuringStall({ isNewStream = false, isLeaderStalled = false }
   const startedMs = clock.nowMs();
   send({ id: 7n });
   for (await settled(); outcome === undefined; await settled()) clock.advance(50);
-  // A leader of 0.17.0 would obey `renew`.
+  // A healthy leader would obey `renew`.
   expect(new Set(queries.map(({ renew, renewIfStalled }) => `${renew} ${renewIfStalled}`))).toEqual(
     new Set(['false true']),
   );

@@ -4,7 +4,7 @@
  * all members are upgraded, and decreases only during a downgrade.
  */
 
-import { type MembershipStore, oldestPeerVersion, withHistoryMark, withNeeded } from '@quorate/apply';
+import { type MembershipStore, baselineVersion, withHistoryMark, withNeeded } from '@quorate/apply';
 import { type Gauge, type MemberId, noMember } from '@quorate/base';
 import { ClusterVersionSet, DowngradeInfoSet, InternalRaftRequest } from '@quorate/proto';
 import { Role } from '@quorate/raft';
@@ -99,7 +99,7 @@ export class ClusterVersion {
   #nextVersion(versions: ClusterVersions, members: MembershipStore): string | undefined {
     const decided = decideClusterVersion(versions);
     // The minimum kvd version is included, so that the members of a new cluster need not propose it.
-    if (versions.cluster === undefined) return decided && withNeeded(decided, oldestPeerVersion);
+    if (versions.cluster === undefined) return decided && withNeeded(decided, baselineVersion);
     // Neither a canceled downgrade nor a race in the first startup of 0.10.0 makes a store old.
     const isLegacy = members.hasLegacyHistory && !this.#wasCompacting && !isProvablyNew(members);
     if (isLegacy) return decided && withHistoryMark(decided, members);

@@ -91,7 +91,7 @@ test.each([
   ['3.7.0+kvd.9.2.0', []],
 ])("raises '%s' to the oldest peer version once, although members are down", async (clusterVersion, proposed) => {
   const { gate, done } = await setUp({ clusterVersion, peerVersion: '3.7.4' });
-  await gate.requireOldestPeerVersion();
-  await gate.requireOldestPeerVersion();
+  await gate.requireBaselineVersion();
+  await gate.requireBaselineVersion();
   expect(done).toEqual(proposed);
 });

@@ -6,12 +6,12 @@
  * a new feature is used.
  *
  * Invariant: a member finishes its startup only once the minimum version is at least
- * `oldestPeerVersion`. Whatever that release knows therefore needs no gate.
+ * `baselineVersion`. Whatever that release knows therefore needs no gate.
  */
 import {
   type ApplyResult,
   isAtLeast,
-  oldestPeerVersion,
+  baselineVersion,
   type Release,
   release,
   versionFor,
@@ -101,12 +101,12 @@ export class FeatureGate {
 
   /**
    * Raises the minimum version of a cluster that an earlier release has left below
-   * `oldestPeerVersion`. Absent members do not prevent that, because older ones are refused anyway.
+   * `baselineVersion`. Absent members do not prevent that, because older ones are refused anyway.
    * It does not wait for a commit of the store, so that a member can start on a full disk. The
    * caller must have caught up. Rejects with KvError if the cluster is unavailable.
    */
-  async requireOldestPeerVersion(): Promise<void> {
-    if (!this.isAgreed(oldestPeerVersion)) await this.#raiseTo(oldestPeerVersion);
+  async requireBaselineVersion(): Promise<void> {
+    if (!this.isAgreed(baselineVersion)) await this.#raiseTo(baselineVersion);
   }
 
   /** Whether the cluster's minimum kvd version is at least `needed`. */

@@ -30,7 +30,7 @@ function setUp({ stored = [] as boolean[], raises = [] as Deferred<void>[] } = {
     leadership,
     features: {
       propose: (request) => new Promise((respond, reject) => proposed.push({ request, respond, reject })),
-      requireOldestPeerVersion: () => raises.shift()?.promise ?? Promise.resolve(),
+      requireBaselineVersion: () => raises.shift()?.promise ?? Promise.resolve(),
     },
     reads: { confirm: (read) => reads.push(read) },
     isStored: () => stored.shift() ?? state.isStored,

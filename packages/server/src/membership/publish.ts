@@ -19,7 +19,7 @@ export interface PublishOptions {
   readonly clock: Clock;
   readonly attributes: MemberAttributesSet;
   readonly leadership: Pick<Leadership, 'waitFor' | 'leader'>;
-  readonly features: Pick<FeatureGate, 'propose' | 'requireOldestPeerVersion'>;
+  readonly features: Pick<FeatureGate, 'propose' | 'requireBaselineVersion'>;
   readonly reads: Pick<ReadIndex, 'confirm'>;
   /** Whether the local state has these attributes. Throws KvError while no state is open. */
   readonly isStored: (attributes: MemberAttributesSet) => boolean;
@@ -70,7 +70,7 @@ async function proposeUntilKnown(options: PublishOptions): Promise<void> {
     let outcome: Outcome = (await isUnchanged(attributes, options))
       ? 'applied'
       : await firstResult(clock, () => proposeAttributes(options));
-    if (outcome === 'applied') outcome = await firstResult(clock, () => outcomeOf(features.requireOldestPeerVersion()));
+    if (outcome === 'applied') outcome = await firstResult(clock, () => outcomeOf(features.requireBaselineVersion()));
     if (outcome === 'applied') return;
     const { message: reason } = outcome;
     if (reason !== loggedReason)

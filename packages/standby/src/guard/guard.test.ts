@@ -27,7 +27,7 @@ async function afterRun() {
   const prepared = [...reapers];
   const plan = { steps: [service('db'), service('program')], stopTimeoutMs: 1_000 };
   const limits = { stopAtMs: 7_500, killAtMs: 9_000, endsAtMs: 10_000 };
-  process.emit('message', { kind: 'run', plan, limits, environment: {} });
+  process.emit('message', { kind: 'run', plan, limits, environment: {}, runner: 1 });
   const end = { at: 'exit', code: 0 };
   for (const reaper of prepared) reaper.emit('message', { kind: 'started', pid: 100, session: 100 });
   for (const reaper of prepared) reaper.emit('message', { kind: 'ended', end, isFinished: true });

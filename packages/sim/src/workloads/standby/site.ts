@@ -158,6 +158,6 @@ export class Site {
 /** Omits the fields that never change or only tell the time. */
 function describe(record: KeyValue | undefined): string {
   if (record === undefined) return 'is deleted';
-  const noise = /"(address|since|at|servesBelow|knowsPlacement)":("[^"]*"|\w+),?|"/g;
+  const noise = /"(address|since|at|servesBelow)":("[^"]*"|\w+),?|"/g;
   return `= ${record.value.toString().replace(noise, '')} (created at ${record.createRevision})`;
 }
