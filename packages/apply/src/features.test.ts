@@ -1,7 +1,15 @@
 import { readFileSync } from 'node:fs';
 import { type Codec, CompactionRequest, InternalRaftRequest, MemberRecord } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { type Feature, isAtLeast, newFields, baselineVersion, oldestPeerVersion, release, versionFor } from './features.ts';
+import {
+  baselineVersion,
+  type Feature,
+  isAtLeast,
+  newFields,
+  oldestPeerVersion,
+  release,
+  versionFor,
+} from './features.ts';
 import { oldestLogFields, oldestRequestFields } from './testing/log-fields.ts';
 
 test('compares versions numerically and treats a missing version as 0.1.0', () => {
@@ -32,9 +40,7 @@ test('a request requires the highest version among the features it uses', () => 
 test('a request kind declares a version exactly if the baseline version does not know it', () => {
   for (const { property, message } of InternalRaftRequest.fields) {
     const since = versionFor(InternalRaftRequest.create({ [property]: message!().create() }), release.features);
-    expect(isAtLeast(baselineVersion, since ?? baselineVersion), property).toBe(
-      oldestRequestFields.includes(property),
-    );
+    expect(isAtLeast(baselineVersion, since ?? baselineVersion), property).toBe(oldestRequestFields.includes(property));
   }
 });
 

@@ -1,11 +1,4 @@
-export { DeadlineHeap, type Queued } from './deadline-heap.ts';
+export type { Queued } from './deadline-heap.ts';
 export { deadlineOf, expiredTtlOf, idWithDeadline, ordinaryTtl, serialCount } from './deadline-ids.ts';
 export { Lessor, type LessorOptions } from './lessor.ts';
-export {
-  checkpointAfterMs,
-  checkpointAgainMs,
-  checkpointTtlMin,
-  leaseTtlMax,
-  minimumTtl,
-  type Renewal,
-} from './rules.ts';
+export { leaseTtlMax, minimumTtl, type Renewal } from './rules.ts';

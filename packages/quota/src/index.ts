@@ -2,13 +2,11 @@ export { AlarmStore } from './alarm-store.ts';
 export {
   defaultQuotaBytes,
   leaseGrantCost,
-  pressureFractions,
   putCost,
   Quota,
   QuotaOnDisk,
   type QuotaOptions,
   type QuotaPressure,
-  recommendedQuotaBytesMax,
   SpaceLimit,
   txnCost,
 } from './backend-quota.ts';

@@ -7,7 +7,7 @@ export { RequestQueue } from './calls/request-queue.ts';
 export { ServedCall } from './calls/served-call.ts';
 export type { CallListener, ConnectOptions, Connector, NewConnection, RpcCall, RpcConnection } from './client-api.ts';
 export { clientReserve, fileDescriptorLimit, internalReserve } from './descriptor-guard.ts';
-export { okStatus, type RpcStatus, StatusError, tooLargeText, toStatus } from './error-status.ts';
+export { okStatus, type RpcStatus, StatusError, toStatus } from './error-status.ts';
 export { GrpcJsServices } from './grpc-js/services.ts';
 export { serveGrpcJs } from './grpc-js/transport.ts';
 export { clientVersionGuard, LeaderMonitor, learnerGuard } from './guards.ts';
@@ -43,5 +43,4 @@ export type {
   ServiceMethod,
   UnaryHandler,
 } from './service.ts';
-export { type HandlerOf, type HandlersOf, serviceHandlers, splitPath, unknownMethodText } from './service-table.ts';
-export { parseTimeoutMs } from './timeout.ts';
+export { type HandlerOf, type HandlersOf, serviceHandlers, unknownMethodText } from './service-table.ts';

@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { consistentIndexRow, MembershipStore, baselineVersion, withNeeded } from '@quorate/apply';
+import { baselineVersion, consistentIndexRow, MembershipStore, withNeeded } from '@quorate/apply';
 import { type Backend, buckets, lmdbBackendFactory } from '@quorate/backend';
 import { type DiskFile, noCrashPoints, silentLogger, silentMeter, UnsupportedError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';

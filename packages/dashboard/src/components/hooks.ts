@@ -1,4 +1,4 @@
-/** Hooks shared by the views: cluster status, the login session, requests and polling. */
+/** Hooks shared by the views: cluster status, the login session and requests. */
 import { useCallback, useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { isDenied } from '../api/gateway.ts';
 import { onSession, type Session, session } from '../api/session.ts';
@@ -86,16 +86,4 @@ export function useRequest<T>(send: (signal: AbortSignal) => Promise<T>, inputs:
   }, [subject, round]);
   const reload = useCallback(() => setRound((old) => old + 1), []);
   return { ...result, reload };
-}
-
-/** Calls `tick` periodically while the component is mounted and the page is visible. */
-export function useInterval(everyMs: number, tick: () => void): void {
-  const latest = useRef(tick);
-  latest.current = tick;
-  useEffect(() => {
-    const timer = setInterval(() => {
-      if (!document.hidden) latest.current();
-    }, everyMs);
-    return () => clearInterval(timer);
-  }, [everyMs]);
 }

@@ -4,7 +4,7 @@
  * all members are upgraded, and decreases only during a downgrade.
  */
 
-import { type MembershipStore, baselineVersion, withHistoryMark, withNeeded } from '@quorate/apply';
+import { baselineVersion, type MembershipStore, withHistoryMark, withNeeded } from '@quorate/apply';
 import { type Gauge, type MemberId, noMember } from '@quorate/base';
 import { ClusterVersionSet, DowngradeInfoSet, InternalRaftRequest } from '@quorate/proto';
 import { Role } from '@quorate/raft';

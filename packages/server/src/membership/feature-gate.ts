@@ -10,8 +10,8 @@
  */
 import {
   type ApplyResult,
-  isAtLeast,
   baselineVersion,
+  isAtLeast,
   type Release,
   release,
   versionFor,
