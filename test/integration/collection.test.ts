@@ -2,7 +2,7 @@
 import { type AtomicTransaction, atomically, type ValueSpace } from '@quorate/client';
 import { warningsOf } from '@quorate/client/testing';
 import { open } from '@quorate/quorate';
-import { type BuildProgress, Collection, DuplicateError } from '@quorate/recipes/collection';
+import { type BuildProgress, Collection, DuplicateError, each } from '@quorate/recipes/collection';
 import { Queue } from '@quorate/recipes/queue';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { z } from 'zod';
@@ -141,7 +141,7 @@ describe('writes', () => {
     [{ team: '\ud83d' }, /unpaired surrogate/],
     [{ team: new Date(8e15) }, /years 0 to 9999/],
     [{ team: Number.NaN }, /record.team as JSON/],
-    [{ address: [{ city: 'a' }] }, /address.city is an array or inside one/],
+    [{ address: [{ city: 'a' }] }, /address.city is inside an array/],
     [{ 'address.city': 'a' }, /dot in its name/],
     [[], /must be an object, not an array/],
     [undefined, /must be an object, not undefined/],
@@ -263,6 +263,96 @@ describe('queries', () => {
     await db.json.put('collection/users/records/twin', { email: '0@x', team: 'red' });
     await expect(users.reindex()).rejects.toThrow(DuplicateError);
     expect(await idsOf(users.map({ team: 'red' }))).toEqual(['twin', '0000']);
+  });
+});
+
+describe('an index on the elements of an array', () => {
+  type Post = { tags?: (string | null)[] | null; at?: number; meta?: { links: number[] }; items?: { sku: string }[] };
+  const tagsOf = (prefix: string, length: number): string[] => Array.from({ length }, (_, i) => prefix + i);
+
+  test('has one entry for each different element, which every writer maintains', async () => {
+    const { db } = await setUp();
+    const plain = new Collection<Post>(db, 'users');
+    await plain.putAll(Object.entries({ a: { tags: ['x', 'y', 'x', null], at: 2 }, b: { tags: [] }, c: {} }));
+    const posts = new Collection<Post>(db, 'users', { indexes: [[each('tags'), 'at']] });
+    await posts.ready();
+    await plain.put('d', { tags: ['y', 'x'], at: 1 });
+    expect([await idsOf(posts.map({ tags: 'x' })), await indexKeyCount(db)]).toEqual([['d', 'a'], 6]);
+    await plain.put('a', { tags: ['y', 'z'], at: 0 });
+    await plain.delete('d');
+    const found = await Promise.all(['x', 'y', 'z', null].map((tags) => idsOf(posts.map({ tags }))));
+    expect([found, await indexKeyCount(db)]).toEqual([[[], ['a'], ['a'], ['b', 'c']], 4]);
+    await db.json.put('collection/users/records/a', { tags: ['y', 'new'], at: 0 });
+    expect([await posts.find({ tags: 'z' }), await posts.reindex()]).toEqual([undefined, { added: 1, removed: 1 }]);
+    expect(await idsOf(posts.map({ tags: 'new' }))).toEqual(['a']);
+  });
+
+  test('gives each element of a unique index one owner, also in its build', async () => {
+    const { db } = await setUp();
+    const plain = new Collection<Post>(db, 'users');
+    const others = tagsOf('m', 130).map((id): [string, Post] => [id, { tags: [id] }]);
+    await plain.putAll([['a', { tags: ['x', 'y', 'y'] }], ...others, ['z', { tags: ['z', 'y'] }]]);
+    const posts = new Collection<Post>(db, 'users', { unique: [each('tags')] });
+    await expect(posts.ready()).rejects.toMatchObject({ ids: ['a', 'z'], fields: [each('tags')] });
+    await plain.put('z', { tags: [] });
+    await posts.ready();
+    await expect(posts.put('b', { tags: ['w', 'y'] })).rejects.toThrow('cannot have the same tags;');
+    await posts.put('a', { tags: ['x'] });
+    await posts.putAll(Object.entries({ b: { tags: ['w', 'y'] }, c: { tags: [] } }));
+    expect([(await posts.find({ tags: 'y' }))?.[0], await posts.reindex()]).toEqual(['b', clean]);
+  });
+
+  test.each(['unique', 'indexes'])('builds and replaces the largest arrays in 128 operations: %s', async (kind) => {
+    const { db } = await setUp();
+    const records = tagsOf('r', 70).map((id): [string, Post] => [id, { tags: tagsOf(`${id}-`, id > 'r7' ? 50 : 1) }]);
+    await new Collection<Post>(db, 'users').putAll(records);
+    const posts = new Collection<Post>(db, 'users', { [kind]: [each('tags')] });
+    await posts.ready();
+    await posts.put('r9', { tags: [...tagsOf('new', 50), 'new0'] });
+    expect([await posts.count({ tags: 'new49' }), await posts.count({ tags: 'r9-0' })]).toEqual([1, 0]);
+    expect(await posts.reindex()).toEqual(clean);
+  });
+
+  test.each([
+    [{ meta: { links: 1 } }, 'meta.links is not an array'],
+    [{ meta: { links: [[1]] } }, 'has an element that is an array'],
+    [{ meta: { links: [{}] } }, 'has an element that is of type object'],
+    [{ meta: ['a'] }, 'is inside an array'],
+    [{ meta: { links: tagsOf('', 51) } }, 'more than 50 different elements'],
+  ])('rejects a record that it cannot hold: %#', async (record, message) => {
+    const { db } = await setUp();
+    const posts = new Collection<Post>(db, 'users', { indexes: [each('meta.links')] });
+    await expect(posts.put('1', record as Post)).rejects.toThrow(message);
+  });
+
+  test('rejects what would return a record twice, and checks its types', async () => {
+    const { db } = await setUp();
+    const posts = new Collection<Post>(db, 'users', { indexes: [['at', each('tags')]] });
+    await expect(posts.count({ at: 1 })).rejects.toThrow("add 'at' to the indexes");
+    await expect(posts.count({ tags: 'a' })).rejects.toThrow("add each('tags') to the indexes");
+    // @ts-expect-error
+    await expect(posts.map({ at: 1 }, { by: 'tags' })).rejects.toThrow('cannot sort by the array tags');
+    // @ts-expect-error
+    await expect(posts.map({ at: 1, tags: ['a'] })).rejects.toThrow('tags is an array');
+    expect(() => new Collection<Post>(db, 'a', { indexes: [[each('tags'), each('meta.links')]] })).toThrow('only one');
+    // @ts-expect-error
+    new Collection<Post>(db, 'a', { indexes: [each('at')] });
+    // @ts-expect-error
+    new Collection<Post>(db, 'a', { indexes: [each('items')] });
+    // @ts-expect-error
+    new Collection<Post>(db, 'a', { indexes: ['tags'] });
+    await new Collection(db, 'untyped', { indexes: [each('a.b')] }).map({ 'a.b': 1 });
+  });
+
+  test('raises the version of the schema only while it is live', async () => {
+    const { db } = await setUp();
+    const version = async () => (await db.json.get<{ version: number }>('collection/users/schema'))!.version;
+    await new Collection(db, 'users', { indexes: ['tags[]', 'each(tags)'] }).ready();
+    expect(await version()).toBe(1);
+    const posts = new Collection<Post>(db, 'users', { indexes: [each('tags')] });
+    await posts.ready();
+    expect([await posts.dropIndex('tags'), await version()]).toEqual([false, 2]);
+    expect([await posts.dropIndex(each('tags')), await version()]).toEqual([true, 1]);
   });
 });
 

@@ -16,7 +16,7 @@ export const collections: readonly Bug[] = [
     fault:
       'A build overwrites the entry of another record, so a unique index becomes ready with two owners of a value.',
     file: 'packages/recipes/src/collection/backfill.ts',
-    from: "[isUnchanged, compare.version(key, '=', 0)]",
+    from: "[isUnchanged, ...entries.map((key) => compare.version(key, '=', 0))]",
     to: '[isUnchanged]',
   },
   {

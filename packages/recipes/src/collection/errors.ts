@@ -1,5 +1,6 @@
 /** The errors of a collection. */
 import { brand } from '@quorate/base';
+import { pathOf } from './format.ts';
 
 /** Two records would have, or already have, the same values in a unique index. */
 export class DuplicateError extends Error {
@@ -17,7 +18,7 @@ export class DuplicateError extends Error {
     // The values may be secrets, such as tokens.
     super(
       `records ${JSON.stringify(ids[0])} and ${JSON.stringify(ids[1])} of collection ${JSON.stringify(collection)} ` +
-        `cannot have the same ${fields.join(' and ')}; change or delete one of them`,
+        `cannot have the same ${fields.map(pathOf).join(' and ')}; change or delete one of them`,
     );
     this.name = 'DuplicateError';
     this.fields = fields;
