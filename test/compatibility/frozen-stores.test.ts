@@ -57,6 +57,14 @@ test.for(releasesSince('0.4.5'))('a user of %s keeps the password and the permis
   await expect(alice.text.get('leased')).rejects.toThrow('permission denied');
 });
 
+test('exactly-once writes start in a store from before they existed', async () => {
+  const db = await thaw('0.1.0').open('stopped', { listenClientUrls });
+  const url = `http://127.0.0.1:${db.clientPorts[0]}`;
+  await using client = new Client({ endpoints: [url] });
+  await client.kv.put('k', 'v');
+  expect(await (await fetch(`${url}/metrics`)).text()).toMatch(/^quorate_write_sessions 1$/m);
+});
+
 /**
  * In these backups, a renewable lease has 599 of its 600 s left. Their releases exported that remainder. An export
  * now omits it, because the lease may have been renewed since, and has the same bytes otherwise.

@@ -89,7 +89,7 @@ test.each([
   ['3.7.0-history+kvd.0.3.0', ['3.7.0-history+kvd.0.17.0']],
   ['3.7.0+kvd.0.17.0', []],
   ['3.7.0+kvd.9.2.0', []],
-])("raises '%s' to the oldest peer version once, although members are down", async (clusterVersion, proposed) => {
+])("raises '%s' to the baseline version once, although members are down", async (clusterVersion, proposed) => {
   const { gate, done } = await setUp({ clusterVersion, peerVersion: '3.7.4' });
   await gate.requireBaselineVersion();
   await gate.requireBaselineVersion();
