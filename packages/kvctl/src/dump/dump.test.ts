@@ -2,7 +2,7 @@
 
 import { op } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
-import { kvService, RangeResponse, TxnResponse } from '@quorate/proto';
+import { AuthenticateResponse, authService, kvService, RangeResponse, TxnResponse } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { FakeCluster } from '../testing/fake-io.ts';
 import type { CheckedInput } from './checked-input.ts';
@@ -80,8 +80,10 @@ test('does not take a key for a lock because it ends with a short lease ID', asy
 });
 
 test('keeps the password prompt out of the dump', async () => {
-  const cluster = new FakeCluster().respond(kvService.methods.range, RangeResponse.create({}));
-  const { stdout, stderr } = await cluster.run('dump k --user ann', { stdin: '\n' });
+  const cluster = new FakeCluster()
+    .respond(authService.methods.authenticate, AuthenticateResponse.create({ token: 't' }))
+    .respond(kvService.methods.range, RangeResponse.create({}));
+  const { stdout, stderr } = await cluster.run('dump k --user ann', { stdin: 'secret\n' });
   expect({ stdout, stderr }).toEqual({ stdout: `${formatHeader(0)}\n${endLine}\n`, stderr: 'Password: \n' });
 });
 
