@@ -24,7 +24,7 @@ export const collections: readonly Bug[] = [
     violates: 'safety',
     fault: 'A query does not check that its index is still ready, so it misses records after a drop.',
     file: 'packages/recipes/src/collection/reader.ts',
-    from: 'if (!isReadyIn(catalog.decode(stored.pop()?.value), index)) continue rounds;',
-    to: 'stored.pop();',
+    from: 'if (!isChecked && !isReadyIn(catalog.decode(stored.shift()?.value), index!)) continue rounds;',
+    to: 'if (!isChecked) stored.shift();',
   },
 ];

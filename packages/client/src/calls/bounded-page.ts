@@ -1,8 +1,8 @@
 /**
  * Marks a range request whose caller accepts fewer keys than its limit, so that the size of the
  * response can be bounded. A member ends such a response early, and omits the leases of one that has
- * only keys. Other servers ignore the mark, and the built-in transport rejects their response before it
- * is buffered. See docs/internals/typed-ranges.md.
+ * only keys. It rejects a marked read-only transaction that is too large. Other servers ignore the mark,
+ * and the built-in transport rejects their response before it is buffered. See docs/internals/typed-ranges.md.
  */
 import { noOptions } from '../common/check-options.ts';
 import type { Attempt } from '../transport/channel.ts';
