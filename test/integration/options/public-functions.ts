@@ -287,6 +287,11 @@ const recipes: Functions = {
     map: (records, o) => records.map({}, o),
     scan: (records, o) => records.scan({}, o),
     count: (records, o) => records.count({}, o),
+    follow: async (records, o) => {
+      for await (const page of records.follow({}, o)) return page;
+      return undefined;
+    },
+    updateAll: (records, o) => records.updateAll({}, (record) => record, o),
     put: (records, o) => records.put('k', {}, o),
     create: (records, o) => records.create('k', {}, o),
     putAll: (records, o) => records.putAll([['k', {}]], o),
@@ -297,6 +302,7 @@ const recipes: Functions = {
     reindex: (records, o) => records.reindex(o),
   }),
   'collection.find': call((db, o) => new Collection(db, 'c', { unique: ['a'] }).find({ a: 1 }, o)),
+  'collection.deleteAll': call((db, o) => new Collection(db, 'c', { unique: ['a'] }).deleteAll({ a: 1 }, o)),
   'collection.in.map': inTransaction((tx, o, db) => new Collection(db, 'c').in(tx).map({}, o)),
   'collection.in.put': inTransaction((tx, o, db) => new Collection(db, 'c').in(tx).put('k', {}, o)),
   publish: call((db, o) => publish(db, 'c', 1, o)),
