@@ -414,7 +414,7 @@ describe('Mutex', () => {
 });
 
 describe('a Mutex that is called while it holds the lock', () => {
-  const warning = expect.stringMatching(/^a Mutex cannot acquire the lock 'lock'.*isHeld.*unlock.*Election$/);
+  const warning = expect.stringMatching(/^a Mutex cannot acquire the lock 'lock'.*isHeld.*unlock.*Election/);
 
   async function holding() {
     const warnings: string[] = [];
@@ -427,11 +427,27 @@ describe('a Mutex that is called while it holds the lock', () => {
 
   test('warns once if it is polled', async () => {
     const { warnings, clock, holder } = await holding();
-    for (let tick = 0; tick < 3; tick++) {
+    for (let tick = 0; tick < 10; tick++) {
       await clock.run(1_000);
       expect(await holder.tryLock()).toBe(false);
     }
     expect(warnings).toEqual([warning]);
+  });
+
+  test('warns at the first poll after a minute', async () => {
+    const { warnings, clock, holder } = await holding();
+    await clock.run(60_000);
+    expect([await holder.tryLock(), warnings]).toEqual([false, [warning]]);
+  });
+
+  test('does not warn if the first run of a periodic task overruns a few intervals', async () => {
+    const { warnings, clock, holder } = await holding();
+    for (let tick = 0; tick < 7; tick++) {
+      await clock.run(5_000);
+      expect(await holder.tryLock()).toBe(false);
+    }
+    await holder.unlock();
+    expect([await holder.tryLock(), warnings]).toEqual([true, []]);
   });
 
   test('warns after a second lock has waited for a minute', async () => {
@@ -445,7 +461,8 @@ describe('a Mutex that is called while it holds the lock', () => {
 
   test('does not warn about other objects, concurrent callers, or callers that unlock', async () => {
     const { warnings, clock, holder, other } = await holding();
-    const results = [await holder.tryLock()];
+    const burst = await Promise.all(Array.from({ length: 20 }, () => holder.tryLock()));
+    const results = [burst.includes(true)];
     const next = watched(holder.lock());
     await clock.run(1_000);
     results.push(await other.tryLock());
