@@ -119,6 +119,7 @@ describe('--user', () => {
   ])('%s %j: rejects half of a login, and sends nothing', async (line, env, stdin, message) => {
     const { code, stderr, requests } = await member().run(line, { env, stdin });
     expect([code, stderr, requests]).toEqual([128, expect.stringContaining(`Error: ${message}\n`), []]);
+    expect(stderr).toContain('ETCDCTL_PASSWORD');
   });
 
   test('exits with the connection error code if the password is wrong', async () => {

@@ -10,6 +10,9 @@ export interface Credentials {
   readonly password: ByteString;
 }
 
+/** A command's own flags, such as `--dest-user`, have no environment variables. */
+const environmentHint = 'The login can also come from KVCTL_USER, KVCTL_PASSWORD, ETCDCTL_USER and ETCDCTL_PASSWORD.\n';
+
 /**
  * Takes the password from `--password`, from `user:password` or from a prompt, in that order. Throws
  * ExitError if only one of the two is set, because the command would run anonymously or as the
@@ -24,10 +27,11 @@ export async function resolveCredentials(
     given.user === '' || given.password !== ''
       ? given
       : (splitUser(given.user) ?? { user: given.user, password: await terminal.readSecret(prompt) });
+  const hint = userFlag === '--user' ? environmentHint : '';
   if (user === '' && password !== '')
-    throw new ExitError(Exit.badArgs, `a password needs a user name: set ${userFlag}, or remove the password`);
+    throw new ExitError(Exit.badArgs, `a password needs a user name: set ${userFlag}, or remove the password`, hint);
   if (user !== '' && password === '')
-    throw new ExitError(Exit.badArgs, `the password of ${userFlag} is empty: set it, or remove ${userFlag}`);
+    throw new ExitError(Exit.badArgs, `the password of ${userFlag} is empty: set it, or remove ${userFlag}`, hint);
   return { user, password };
 }
 
