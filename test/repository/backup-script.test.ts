@@ -104,7 +104,7 @@ describe('backup.sh', needs('date'), () => {
     mkdirSync(join(backups, 'trial.restoring'));
     expect(backUp({}, ['flock', '--close', backups])).toMatchObject({
       status: 1,
-      stderr: expect.stringMatching(/another backup/),
+      stderr: expect.stringMatching(/another backup.*kvctl backup run, use another directory/),
     });
     expect(files()).toEqual(['trial.restoring']);
   });
