@@ -26,6 +26,10 @@ export function isNoSpace(error: unknown): boolean {
   return error instanceof KvError && error.code === 'noSpace';
 }
 
+export function isDenied(error: unknown): boolean {
+  return error instanceof KvError && error.code === 'permissionDenied';
+}
+
 /** Matches the request size limits of the server, of its gRPC layer and of the client. */
 export function isTooLarge(error: unknown): boolean {
   if (error instanceof KvError) return error.code === 'requestTooLarge';
