@@ -2,7 +2,7 @@
 import { type AtomicTransaction, atomically, type ValueSpace } from '@quorate/client';
 import { warningsOf } from '@quorate/client/testing';
 import { open } from '@quorate/quorate';
-import { type BuildProgress, Collection, DuplicateError, each } from '@quorate/recipes/collection';
+import { type BuildProgress, Collection, DuplicateError, each, missing } from '@quorate/recipes/collection';
 import { Queue } from '@quorate/recipes/queue';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { z } from 'zod';
@@ -184,6 +184,56 @@ describe('writes', () => {
   });
 });
 
+describe('update', () => {
+  test('writes nothing if it gets and returns undefined', async () => {
+    const { db, users } = await setUp(1);
+    const change = (user: User | undefined) => user && { ...user, score: 5 };
+    const results = [await users.update('x', change), await atomically(db, (tx) => users.in(tx).update('x', change))];
+    expect([results, await users.count()]).toEqual([[undefined, undefined], 1]);
+    await expect(users.update('0000', () => undefined)).rejects.toThrow('must be an object');
+    const created: User = await users.update('x', () => ({ score: 1 }));
+    expect(created).toEqual({ score: 1 });
+  });
+
+  test('keeps the fields that parse hides, but not those that it renames or that the function deletes', async () => {
+    const { db } = await setUp();
+    const fields = { name: z.string().optional(), nick: z.string().optional(), age: z.number().optional() };
+    const parse = z
+      .object({ ...fields, address: z.object({ city: z.string() }) })
+      .transform(({ nick, name = nick, ...rest }) => ({ ...rest, ...(name && { name }) }));
+    const [older, newer] = [new Collection(db, 'c', { parse }), new Collection(db, 'c', { unique: ['handle'] })];
+    await newer.put('1', { nick: 'A', age: 3, handle: 'h', address: { city: 'Oslo', zip: 1 } });
+    expect(await older.update('1', () => ({ address: { city: 'Rome' } }))).toEqual({ address: { city: 'Rome' } });
+    expect(await newer.find({ handle: 'h' })).toEqual(['1', { handle: 'h', address: { city: 'Rome', zip: 1 } }]);
+  });
+
+  test.each([
+    ['unchanged', [{ n: 1 }, { n: 2 }], [{ n: 1 }, { n: 2 }], [0, 1]],
+    ['moved', [{ n: 1 }, { n: 2 }], [{ n: 3 }, { n: 2 }, { n: 1 }], [undefined, 1, 0]],
+    ['changed in place', [{ n: 1 }, { n: 2 }], [{ n: 1 }, { n: 5 }], [0, 1]],
+    ['shifted', [{ n: 1 }, { n: 2 }], [{ n: 2 }, { n: 3 }], [1, undefined]],
+    ['equal', [{ n: 1 }, { n: 1 }], [{ n: 1 }, { n: 1 }, { n: 1 }], [0, 1, undefined]],
+    ['moved and changed', [{ id: 'a' }, { id: 'b' }], [{ id: 'b', n: 1 }], [1]],
+    ['replaced', [{ id: 'a' }], [{ id: 'b' }], [undefined]],
+  ])('keeps hidden fields with their elements of an array: %s', async (_, before, after, origins) => {
+    const { db } = await setUp();
+    const parse = z.object({ items: z.array(z.object({ id: z.string().optional(), n: z.number().optional() })) });
+    const newer = new Collection(db, 'c');
+    await newer.put('1', { items: before.map((item, hidden) => ({ ...item, hidden })) });
+    await new Collection(db, 'c', { parse }).update('1', () => ({ items: after }));
+    expect(await newer.get('1')).toEqual({ items: after.map((item, i) => ({ ...item, hidden: origins[i] })) });
+  });
+
+  test('names dropIndex if an index that the writer does not declare rejects it', async () => {
+    const { db, users } = await setUp(2);
+    await users.ready();
+    const change = () => ({ email: '0@x', team: 'blue' });
+    await expect(users.update('0001', change)).rejects.toThrow(/delete one of them$/);
+    const perTeam = new Collection<User>(db, 'users', { unique: [['team', 'email']] });
+    await expect(perTeam.update('0001', change)).rejects.toThrow("call dropIndex('email', { unique: true })");
+  });
+});
+
 describe('queries', () => {
   test.each([
     [{ score: 1 }, {}, "add 'score' to the indexes"],
@@ -193,6 +243,11 @@ describe('queries', () => {
     [{ address: { city: 'Oslo' } }, {}, 'a nested field is named by its path'],
     [{ team: 'a' }, { start: 1 }, 'start and end need by'],
     [{ team: 'a' }, { by: 'score', start: 2, end: 1, reverse: true }, 'swap them'],
+    [{ team: 'a' }, { by: 'score', start: 1, end: '2' }, 'values of one type'],
+    [{ team: 'a' }, { by: 'score', start: missing }, 'values of one type'],
+    [{ team: 'a' }, { by: 'score', startsWith: null }, 'startsWith must be a string'],
+    [{ team: 'a' }, { startsWith: 'a' }, 'so does startsWith'],
+    [{ team: 'a' }, { by: 1 }, 'by must be the name of a field'],
     [{ team: 'a' }, { after: '1' }, 'after must be the last [id, record]'],
     [new Map([['team', 'a']]), {}, 'takes an object of fields'],
   ])('reject %o with %o', async (where, options, message) => {
@@ -200,6 +255,76 @@ describe('queries', () => {
     const error = await users.map(where as never, options as never).catch((reason: unknown) => reason);
     expect(error).toBeInstanceOf(TypeError);
     expect((error as Error).message).toContain(message);
+  });
+
+  test('take null for a missing argument in find, and select records without a value with missing', async () => {
+    const { db, users } = await setUp();
+    await users.putAll(
+      Object.entries({ admin: {}, bob: { email: null, team: 'red' }, cy: { email: 'c', team: 'red' } }),
+    );
+    const rejected = [
+      // @ts-expect-error
+      () => users.find({ email: null }),
+      // @ts-expect-error
+      () => users.find({ team: 'red', score: null }),
+      // @ts-expect-error
+      () => atomically(db, (tx) => users.in(tx).find({ team: null })),
+    ];
+    for (const find of rejected) await expect(find()).rejects.toThrow(/is null in a query.*pass missing/);
+    expect(await users.find({ email: missing })).toEqual(['admin', {}]);
+    expect((await atomically(db, (tx) => users.in(tx).find({ team: 'red', score: missing })))?.[0]).toBe('bob');
+    for (const email of [null, missing] as const) {
+      const scanned = [];
+      for await (const [id] of users.scan({ email })) scanned.push(id);
+      expect([scanned, await idsOf(users.map({ email }))]).toEqual(Array(2).fill(['admin', 'bob']));
+      expect(await users.count({ email })).toBe(2);
+    }
+    expect(missing).toBe(Symbol.for('quorate.collection.missing'));
+  });
+
+  test('select only the type of their bounds, and text by its prefix', async () => {
+    const { db } = await setUp();
+    const rows = new Collection(db, 'rows', { indexes: ['v'] });
+    const values = [null, true, 1, 7, 'a', 'a b', 'a\ud7ff', 'a\ue000', 'a😀', 'a\u{10ffff}!', 'b'];
+    await rows.putAll(values.map((v, i) => [idOf(i), { v }]));
+    const select = async (range: object) => Array.from(await rows.map({}, { by: 'v', ...range }), ([, { v }]) => v);
+    expect(await select({ start: 5 })).toEqual([7]);
+    expect(await select({ end: 5 })).toEqual([1]);
+    expect(await select({ start: false })).toEqual([true]);
+    expect(await select({ end: new Date() })).toEqual([]);
+    expect(await select({ startsWith: '' })).toEqual(values.slice(4));
+    expect(await select({ startsWith: 'a' })).toEqual(values.slice(4, -1));
+    for (const startsWith of ['a ', 'a\ud7ff', 'a\u{10ffff}']) expect(await select({ startsWith })).toHaveLength(1);
+    expect(await select({ startsWith: 'a', start: 'a ', end: 'a!' })).toEqual(['a b']);
+    expect(await select({ startsWith: 'a', start: 'c', reverse: true })).toEqual([]);
+    expect(await idsOf(rows.map({}, { startsWith: '001' }))).toEqual(['0010']);
+  });
+
+  test('keep their order or are rejected when another index is declared', async () => {
+    const { db, plain } = await setUp();
+    const team = 'red';
+    await plain.putAll(
+      Object.entries({
+        a: { team, score: 2, email: 'y' },
+        b: { team, score: 1, email: 'z' },
+        c: { team, score: 1, email: 'x' },
+      }),
+    );
+    const indexes = ['team', ['team', 'score'], ['team', 'score', 'email'], ['team', 'email']] as const;
+    for (const other of indexes.filter((one) => one !== indexes[1])) {
+      const two = new Collection<User>(db, 'users', { indexes: [indexes[1], other] });
+      for (const query of [() => two.map({ team }), () => two.find({ team })])
+        await expect(query()).rejects.toThrow(/different orders; pass .*by: \["score"\]/);
+      expect(await two.count({ team })).toBe(3);
+    }
+    const all = new Collection<User>(db, 'users', { indexes: [...indexes, ['email', 'score']], unique: ['email'] });
+    await expect(all.map({ team }, { by: 'score' })).rejects.toThrow('different orders');
+    expect(await idsOf(all.map({ team }, { by: [] }))).toEqual(['a', 'b', 'c']);
+    expect(await idsOf(all.map({ team }, { by: ['score'], end: 3 }))).toEqual(['b', 'c', 'a']);
+    expect(await idsOf(all.map({ team }, { by: ['score', 'email'] }))).toEqual(['c', 'b', 'a']);
+    expect(await idsOf(all.map({ team }, { by: 'email' }))).toEqual(['c', 'a', 'b']);
+    expect((await all.find({ email: 'z' }))?.[0]).toBe('b');
+    await expect(all.find({ email: missing })).rejects.toThrow('different orders');
   });
 
   test('continue after a record that the caller has modified', async () => {

@@ -14,11 +14,16 @@ export class DuplicateError extends Error {
   /** The id of the record that owns the values, and that of the other record. */
   readonly ids: readonly [owner: string, other: string];
 
-  constructor(collection: string, fields: readonly string[], ids: readonly [owner: string, other: string]) {
+  constructor(
+    collection: string,
+    fields: readonly string[],
+    ids: readonly [owner: string, other: string],
+    advice = '',
+  ) {
     // The values may be secrets, such as tokens.
     super(
       `records ${JSON.stringify(ids[0])} and ${JSON.stringify(ids[1])} of collection ${JSON.stringify(collection)} ` +
-        `cannot have the same ${fields.map(pathOf).join(' and ')}; change or delete one of them`,
+        `cannot have the same ${fields.map(pathOf).join(' and ')}; change or delete one of them${advice}`,
     );
     this.name = 'DuplicateError';
     this.fields = fields;
@@ -51,9 +56,9 @@ export type Problem =
   | { readonly kind: 'duplicate'; readonly ids: readonly [owner: string, other: string] }
   | { readonly kind: 'invalid'; readonly id: string; readonly reason: string };
 
-export function errorOf(collection: string, fields: readonly string[], problem: Problem): Error {
-  if (problem.kind === 'duplicate') return new DuplicateError(collection, fields, problem.ids);
+export function errorOf(collection: string, fields: readonly string[], problem: Problem, advice = ''): Error {
+  if (problem.kind === 'duplicate') return new DuplicateError(collection, fields, problem.ids, advice);
   return new TypeError(
-    `cannot index record ${JSON.stringify(problem.id)} of collection ${JSON.stringify(collection)}, because ${problem.reason}`,
+    `cannot index record ${JSON.stringify(problem.id)} of collection ${JSON.stringify(collection)}, because ${problem.reason}${advice}`,
   );
 }
