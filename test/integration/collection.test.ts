@@ -327,6 +327,18 @@ describe('queries', () => {
     await expect(all.find({ email: missing })).rejects.toThrow('different orders');
   });
 
+  test('reject a hand-built after that has lost a field or a type', async () => {
+    const { db } = await setUp();
+    const rows = new Collection(db, 'rows', { indexes: [['n', 'm']] });
+    await rows.putAll(Object.entries({ a: { n: 1 }, b: { n: 1, m: 2 }, c: { n: 2 }, d: { n: '1' }, e: { n: '2' } }));
+    const cursor = (id: string, row: object) => ({ by: 'n', after: [id, row] }) as const;
+    await expect(rows.map({}, cursor('b', { n: 1 }))).rejects.toThrow('after lacks m');
+    await expect(atomically(db, (tx) => rows.in(tx).map({}, cursor('c', { n: '2' })))).rejects.toThrow('is text');
+    expect(await idsOf(rows.map({}, cursor('a', { n: 1 })))).toEqual(['b', 'c', 'd', 'e']);
+    expect(await idsOf(rows.map({}, cursor('d', { n: '1' })))).toEqual(['e']);
+    expect(await idsOf(rows.map({}, cursor('deleted', { n: 2 })))).toEqual(['d', 'e']);
+  });
+
   test('continue after a record that the caller has modified', async () => {
     const { users } = await setUp(4);
     const [, after] = await users.map({ team: 'red' }, { limit: 2 });

@@ -14,7 +14,7 @@ import {
   viewOf,
 } from '@quorate/client/internal';
 import { decodeRow, indexIn, isLive, isRow, type Row } from './format.ts';
-import { type Query, rangeOf } from './query.ts';
+import { type Query, rangeOf, rejectNull } from './query.ts';
 import { type Parts, Transaction } from './transaction.ts';
 import type { BulkOptions } from './types.ts';
 
@@ -42,9 +42,7 @@ const skipped = new Error('the record is skipped');
 /** Throws TypeError for an argument that is probably missing, and would make a bulk write select more records. */
 export function checkSelection(method: string, where: unknown, range: Readonly<Record<string, unknown>>): void {
   if (!isRow(where)) throw new TypeError(`${method} takes an object of fields and their values, not ${inspect(where)}`);
-  for (const [field, value] of Object.entries(where)) {
-    if (value === null) throw new TypeError(`${field} is null in ${method}; use missing for records without it`);
-  }
+  rejectNull(where);
   for (const [name, value] of Object.entries(range)) {
     if (value === undefined || value === null || value === '')
       throw new TypeError(

@@ -33,6 +33,8 @@ interface Query {
   readonly range?: { readonly by: 'score'; readonly start: number; readonly end: number };
   readonly reverse?: boolean;
   readonly limit?: number;
+  /** Chooses the order of ids, because two indexes of the new release start with the team. */
+  readonly by?: readonly [];
 }
 
 /** Returns what is wrong with the revision that stores a version, if anything. */
@@ -315,7 +317,7 @@ export class Collections extends ClientWorkload {
     const { random } = this;
     const range = { by: 'score', start: -random.below(4), end: 1 + random.below(4) } as const;
     const page = { reverse: chance(random, 50), limit: pick(random, [0, 0, 2]) };
-    return { team: pick(random, teams), ...page, ...(isNew && chance(random, 80) && { range }) };
+    return { team: pick(random, teams), ...page, ...(isNew && chance(random, 80) ? { range } : { by: [] }) };
   }
 
   #checkRevision(changes: readonly KeyChange[]): void {
