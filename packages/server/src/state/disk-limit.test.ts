@@ -11,6 +11,7 @@ let sizes: { free: number; file: number; inUse: number; copy: number };
 let keyCount: number;
 let hasOpenViews: boolean;
 let isCompacting: boolean;
+let history: Record<'compactRevision' | 'currentRevision' | 'retainedTombstoneBytes', number>;
 let commits: Record<'commitDurably' | 'untilDurable', () => Promise<number>>;
 let log: { appliedIndex: number; lastIndex: number };
 let retry: { isWaiting: boolean };
@@ -20,6 +21,7 @@ beforeEach(() => {
   [sizes, keyCount, hasOpenViews] = [{ free: 1_000, file: 0, inUse: 0, copy: 0 }, 0, false];
   commits = { commitDurably: async () => 0, untilDurable: async () => 0 };
   isCompacting = false;
+  history = { compactRevision: 5, currentRevision: 5, retainedTombstoneBytes: 0 };
   retry = { isWaiting: false };
   log = { appliedIndex: 10, lastIndex: 11 };
   const visitSizes = (_key: string, _end: string, visit: (keyBytes: number) => void): void => {
@@ -34,7 +36,7 @@ beforeEach(() => {
     },
     commits,
     leases: { leaseOf: (key: string) => (key === 'lock' ? 7n : 0n) },
-    store: { keyCount, isCompacting, read: () => ({ sizes: visitSizes }) },
+    store: { ...history, keyCount, isCompacting, read: () => ({ sizes: visitSizes }) },
   });
   disk = new DiskLimit({
     clock: new ManualClock(),
@@ -60,6 +62,15 @@ test('the limit stays the same while the file grows, frees pages or is copied', 
     await limitWith({ inUse: 100 }),
     await limitWith({ free: 550, copy: 50 }),
   ]).toEqual([987, 987, 987, 987]);
+});
+
+test('retained tombstones do not block the write that lets a compaction free them, but count after it', async () => {
+  await limitWith({ free: 12, file: 988, inUse: 988 });
+  expect(disk.admits(anyPut, 300)).toBe(false);
+  history.retainedTombstoneBytes = 3 * MiB;
+  expect(disk.admits(anyPut, 300)).toBe(true);
+  history.currentRevision++;
+  expect(disk.admits(anyPut, 300)).toBe(false);
 });
 
 test.each([
