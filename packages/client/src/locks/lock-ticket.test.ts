@@ -63,7 +63,10 @@ describe('the shared lease', () => {
     };
     expect(await lock(1_000)).toEqual(['LeaseGrant', 'Txn', 'LeaseRevoke']);
     expect(await lock(1_000)).toEqual(['LeaseGrant', 'Txn', 'Txn']);
-    for (let i = 0; i < 5; i++) expect(await lock(3_000)).toEqual(['Txn', 'Txn']);
+    for (let i = 0; i < 3; i++) expect(await lock(3_000)).toEqual(['Txn', 'Txn']);
+    // Its keys are listed once per TTL.
+    expect(await lock(3_000)).toEqual(['LeaseTimeToLive', 'Txn', 'Txn']);
+    expect(await lock(3_000)).toEqual(['Txn', 'Txn']);
     await clock.run(1_000);
     expect(await lock(1_000)).toEqual(['LeaseGrant', 'Txn', 'Txn']);
     for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);

@@ -175,13 +175,12 @@ const slash = Buffer.from('/');
 export class Ticket implements LeaseUser {
   /** Set once the ticket is in the queue. */
   position: QueuePosition | undefined;
+  key: Buffer | undefined;
   held: QueuePosition | undefined;
   readonly #locks: Locks;
   readonly #queue: LocalQueue;
   readonly #lease: LockLease;
   readonly #slot: number;
-  /** Set while the key may exist. */
-  #key: Buffer | undefined;
   #aborted: { readonly reason: unknown } | undefined;
   #controller: AbortController | undefined;
   /** Cancels the requests of a ticket that waits without a copy of the queue. */
@@ -245,7 +244,7 @@ export class Ticket implements LeaseUser {
     if (this.#aborted !== undefined) return;
     this.#aborted = { reason };
     this.held = undefined;
-    if (this.#key !== undefined) this.#queue.waiters?.cancel(this.#key, reason);
+    if (this.key !== undefined) this.#queue.waiters?.cancel(this.key, reason);
     this.#reads?.abort(reason);
     this.#context?.runInAsyncScope(() => this.#controller!.abort(reason));
   }
@@ -261,14 +260,14 @@ export class Ticket implements LeaseUser {
     const key = Buffer.from(`${id}${this.#slot === 0 ? '' : `${this.#slot}.`}${lease.id.toString(16)}`, 'latin1');
     // Unlike a comparison, the count sees the earlier operations of the batch.
     const txn = { success: [putKey(key, this.#locks.owner, lease.id), countKeys(prefix)] };
-    this.#key = key;
+    this.key = key;
     try {
       const { revision, responses } = await lease.enqueue(id, key, txn, timeoutMs);
       this.position = { key, revision };
       return responses[1]!.responseRange!.count;
     } catch (error) {
       // etcd applies the write that exceeds its quota, although it reports an error.
-      if (isRejection(error) && !isNoSpace(error)) this.#key = undefined;
+      if (isRejection(error) && !isNoSpace(error)) this.key = undefined;
       throw error;
     }
   }
@@ -316,7 +315,7 @@ export class Ticket implements LeaseUser {
     this.abort(released);
     const { position } = this;
     const { waiters } = this.#queue;
-    const successor = await this.#lease.leave(this, this.#key, position && waiters?.successorOf(position));
+    const successor = await this.#lease.leave(this, this.key, position && waiters?.successorOf(position));
     if (successor !== undefined) waiters!.released(position!, successor);
     this.#queue.freeSlots.push(this.#slot);
     this.#locks.leave(this.#queue);

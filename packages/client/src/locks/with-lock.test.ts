@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
+import { sleep } from '@quorate/base';
 import { expect, test } from 'vitest';
 import { ClosedError, LeaseLostError } from '../common/errors.ts';
 import { op } from '../kv/txn.ts';
@@ -269,4 +270,34 @@ test('unset options select the defaults, and a timeout of 0 may be a string', as
   const mutex = new Mutex(session, 'lock');
   await mutex.lock(once);
   expect(mutex.isHeld).toBe(true);
+});
+
+test.each([
+  ['holds another lock', 60_000],
+  ['keeps acquiring another lock', 0],
+])('a released lock that a recovery brings back is freed while its client %s', async (_, holdMs) => {
+  const cluster = new MiniCluster();
+  const { clock } = cluster;
+  const client = cluster.client().namespace('app/');
+  // The lease of a client's first lock is not reused.
+  await Promise.all([withLock(client, 'first', () => {}), clock.run(100)]);
+  const revision = withLock(client, 'released', () => cluster.revision);
+  let isStopped = false;
+  const others = (async () => {
+    for (; !isStopped; await sleep(clock, 500)) await withLock(client, 'other', () => sleep(clock, holdMs));
+  })();
+  await clock.run(100);
+
+  cluster.recover(await revision);
+  let isAcquired = false;
+  const waiter = withLock(cluster.client(), 'app/released', () => {
+    isAcquired = true;
+  });
+  await clock.run(1_000);
+  expect(isAcquired).toBe(false);
+  await clock.run(15_000);
+
+  expect(isAcquired).toBe(true);
+  isStopped = true;
+  await Promise.all([others, waiter, clock.run(60_000)]);
 });
