@@ -38,7 +38,7 @@ describe('bulk writes', () => {
     expect(await users.updateAll({ team: 'red' }, change, { onProgress: (one) => progress.push(one) })).toBe(150);
     expect(await scores()).toEqual(Array.from({ length: 150 }, (_, i) => 1_000 + i));
     expect([progress[0], progress.at(-1)]).toEqual([
-      { visited: 4, written: 4, total: 150 },
+      { visited: 16, written: 16, total: 150 },
       { visited: 150, written: 150, total: 150 },
     ]);
     expect(await users.reindex()).toEqual({ added: 0, removed: 0 });
@@ -101,6 +101,14 @@ describe('bulk writes', () => {
     expect(await users.deleteAll({ team: 'red' })).toBe(6);
   });
 
+  test('hold few large records at a time, also after small ones', async () => {
+    const { users } = await setUp(20);
+    for (const i of [17, 18, 19]) await users.put(idOf(i), { ...userOf(i), bio: 'x'.repeat(400_000) });
+    const visited: number[] = [];
+    await users.updateAll({}, () => undefined, { onProgress: (progress) => visited.push(progress.visited) });
+    expect(visited).toEqual([16, 18, 19, 20]);
+  });
+
   test('stop at a signal or an error, and finish when they are repeated', async () => {
     const { users } = await setUp(30);
     const abort = new AbortController();
@@ -109,7 +117,7 @@ describe('bulk writes', () => {
     await expect(users.updateAll({}, once, options)).rejects.toThrow('stop');
     await expect(users.updateAll({}, (user) => ({ ...user, email: 'same' }))).rejects.toThrow(DuplicateError);
     await expect(users.updateAll({}, () => null as never)).rejects.toThrow('must be an object');
-    expect(await users.updateAll({}, once)).toBe(26);
+    expect(await users.updateAll({}, once)).toBe(14);
   });
 
   test('delete from a full store, although another declared index is missing', async () => {

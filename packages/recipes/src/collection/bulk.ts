@@ -8,6 +8,7 @@ import {
   isTooLarge,
   type KeySpan,
   keyOf,
+  MultiKeyReader,
   pagesOf,
   spanAfter,
   spanHas,
@@ -35,7 +36,6 @@ const idOverheadBytes = 32;
 const pageKeys = 5_000;
 /** A listing starts over if its revision is compacted. The last attempt rejects with `compacted`. */
 const attemptsMax = 5;
-const batchRecordsMax = 100;
 const batchTargetBytes = 512 * 1024;
 const skipped = new Error('the record is skipped');
 
@@ -76,10 +76,8 @@ export class BulkWrite<Value> {
   readonly #query: Query;
   readonly #options: BulkOptions;
   readonly #reading: CallOptions;
-  /** Starts small, because the size of the records is unknown. */
-  #batchRecords = 4;
-  /** Shrinks until a batch fits the server's `--max-txn-ops`. */
-  #batchRecordsMax = batchRecordsMax;
+  /** Grows by one with each batch, and is halved when one has to run again. A part of the reader limits it to 128. */
+  #batchRecords = 16;
 
   constructor(parts: Parts<Value>, query: Query, options: BulkOptions) {
     this.#parts = parts;
@@ -94,9 +92,7 @@ export class BulkWrite<Value> {
     for (let after: Key | undefined; ; ) {
       const { ids, isLast, count } = await this.#window(after);
       total = isLast ? visited + ids.length : Math.max(total || count, visited + ids.length);
-      for (let at = 0; at < ids.length; ) {
-        const outcomes = await this.#commit(ids.slice(at, at + this.#batchRecords), visit);
-        at += outcomes.length;
+      for await (const outcomes of this.#batches(ids, visit)) {
         visited += outcomes.length;
         written += outcomes.filter(Boolean).length;
         callListener(this.#options.onProgress, { visited, written, total });
@@ -159,14 +155,37 @@ export class BulkWrite<Value> {
     return { ids: ids.filter((id, i) => id !== ids[i - 1]), isLast, count };
   }
 
+  /** Yields the outcomes of each batch. It first reads the sizes of the records, because a transaction holds all of its own. */
+  async *#batches(window: readonly Key[], visit: Visit<Value>): AsyncGenerator<boolean[]> {
+    const { db, keys } = this.#parts.catalog;
+    const ids = window.map((id) => keyToBytes(id).toString());
+    const recordKeys = ids.map((id) => Buffer.from(keys.record(id)));
+    let at = 0;
+    for await (const part of new MultiKeyReader(db).parts(recordKeys, 0, this.#reading)) {
+      while (part.length > 0) {
+        let bytes = 0;
+        const fitting = part.slice(0, this.#batchRecords).filter((kv, i) => {
+          bytes += kv?.value.length ?? 0;
+          return i === 0 || bytes <= batchTargetBytes;
+        });
+        const outcomes = await this.#commit(ids.slice(at, at + fitting.length), visit);
+        at += part.splice(0, outcomes.length).length;
+        yield outcomes;
+      }
+    }
+  }
+
   /** Visits at least the first id in one transaction, and returns for each visited one whether it was written. */
-  async #commit(candidates: readonly Key[], visit: Visit<Value>): Promise<boolean[]> {
+  async #commit(ids: string[], visit: Visit<Value>): Promise<boolean[]> {
     const { timeoutMs, signal, retry = 'safe' } = this.#options;
-    const ids = candidates.map((id) => keyToBytes(id).toString());
+    this.#batchRecords++;
     let runCount = 0;
     const body = (tx: AtomicTransaction): Promise<boolean[]> => {
       // A smaller batch is less likely to conflict again, and more likely to fit.
-      if (runCount++ > 0) ids.length = Math.ceil(ids.length / 2);
+      if (runCount++ > 0) {
+        ids.length = Math.ceil(ids.length / 2);
+        this.#batchRecords = ids.length;
+      }
       return this.#visitAll(tx, ids, visit);
     };
     for (;;) {
@@ -175,7 +194,6 @@ export class BulkWrite<Value> {
       } catch (error) {
         const hasTooManyOps = error instanceof KvError && error.code === 'tooManyOps';
         if (ids.length === 1 || !(hasTooManyOps || isTooLarge(error))) throw error;
-        if (hasTooManyOps) this.#batchRecordsMax = Math.floor(ids.length * 0.75);
       }
     }
   }
@@ -185,9 +203,6 @@ export class BulkWrite<Value> {
     const { keys } = catalog;
     const view = viewOf(tx)!;
     const [schema, ...values] = await view.getMany([keys.schema, ...ids.map((id) => keys.record(id))].map(keyOf));
-    const bytes = values.reduce((sum, value) => sum + (value?.length ?? 0), 1);
-    const fitting = Math.ceil((ids.length * batchTargetBytes) / bytes);
-    this.#batchRecords = Math.min(2 * ids.length, fitting, this.#batchRecordsMax);
     const matches = ids
       .flatMap((id, i) => (values[i] === undefined ? [] : { id, row: decodeRow(values[i]) }))
       .filter(({ id, row }) => this.#matches(id, row));
