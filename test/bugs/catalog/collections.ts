@@ -27,4 +27,12 @@ export const collections: readonly Bug[] = [
     from: 'if (!isChecked && !isReadyIn(catalog.decode(stored.shift()?.value), index!)) continue rounds;',
     to: 'if (!isChecked) stored.shift();',
   },
+  {
+    id: 'bulk-write-trusts-its-listing',
+    violates: 'safety',
+    fault: 'A bulk write does not recheck a record, so it updates or deletes one that no longer matches.',
+    file: 'packages/recipes/src/collection/bulk.ts',
+    from: '.filter(({ id, row }) => this.#matches(id, row))',
+    to: '',
+  },
 ];

@@ -6,13 +6,14 @@ export interface User {
   readonly handle: string | null;
   readonly team: string;
   readonly score: number;
+  readonly tags: readonly string[];
   /** Identifies the write that stored this version. */
   readonly stamp: string;
 }
 
 export interface StoredIndex {
   readonly id: string;
-  readonly fields: readonly (keyof User)[];
+  readonly fields: readonly (Exclude<keyof User, 'tags'> | typeof eachTag)[];
   readonly isUnique: boolean;
   readonly state: 'building' | 'ready' | 'failed' | 'dropped';
 }
@@ -27,6 +28,8 @@ export type StoredKeys = ReadonlyMap<string, Pick<KeyChange, 'value' | 'lease'>>
 
 export const recordPrefix = 'collection/users/records/';
 export const indexPrefix = 'collection/users/index/';
+/** The stored name of `each('tags')`. */
+export const eachTag = '.each(tags)';
 export const schemaKey = 'collection/users/schema';
 
 export function stateOf(keys: StoredKeys): CollectionState {
@@ -42,17 +45,19 @@ export function* violationsOf(keys: StoredKeys, { users, indexes }: CollectionSt
     if (index.state !== 'building' && index.state !== 'ready') continue;
     const name = `the ${index.state} index on ${index.fields}`;
     const prefix = `${indexPrefix}${index.id}/entries/`;
-    const unindexed = new Set(users.keys());
+    const entryCountOf = (user: User): number => (index.fields.includes(eachTag) ? valuesOf(user, eachTag).length : 1);
+    const missingCounts = new Map(Array.from(users, ([id, user]) => [id, entryCountOf(user)]));
     for (const [key, { value: id, lease }] of keys) {
       if (!key.startsWith(prefix)) continue;
       const entry = key.slice(prefix.length);
       if (!isEntryOf(index, entry, id!, users.get(id!))) yield `${name} has the stale entry ${entry} for ${id}`;
       else if (lease !== keys.get(recordPrefix + id)!.lease)
         yield `${name} has an entry that does not expire with ${id}`;
-      else unindexed.delete(id!);
+      else missingCounts.set(id!, missingCounts.get(id!)! - 1);
     }
     if (index.state !== 'ready') continue;
-    if (unindexed.size > 0) yield `${name} is missing the entries of ${[...unindexed]}`;
+    const unindexed = [...missingCounts.keys()].filter((id) => missingCounts.get(id)! > 0);
+    if (unindexed.length > 0) yield `${name} is missing the entries of ${unindexed}`;
     const owners = index.isUnique ? duplicateIn(users, index.fields) : undefined;
     if (owners !== undefined) yield `a value of ${name} has two owners, ${owners.join(' and ')}`;
   }
@@ -62,7 +67,7 @@ export function* violationsOf(keys: StoredKeys, { users, indexes }: CollectionSt
 export function duplicateIn(users: CollectionState['users'], fields: StoredIndex['fields']): string[] | undefined {
   const owners = new Map<string, string>();
   for (const [id, user] of users) {
-    const values = fields.map((field) => user[field]);
+    const values = fields.flatMap((field) => valuesOf(user, field));
     if (values.includes(null)) continue;
     const owner = owners.get(JSON.stringify(values));
     if (owner !== undefined) return [owner, id];
@@ -75,7 +80,14 @@ function isEntryOf({ fields, isUnique }: StoredIndex, entry: string, id: string,
   const parts = entry.split(' ');
   const values = parts.slice(0, fields.length).map(decodeValue);
   const suffix = isUnique && !values.includes(null) ? '' : id;
-  return parts.slice(fields.length).join(' ') === suffix && fields.every((field, i) => user?.[field] === values[i]);
+  if (user === undefined || parts.slice(fields.length).join(' ') !== suffix) return false;
+  return fields.every((field, i) => valuesOf(user, field).includes(values[i]!));
+}
+
+/** Returns the values under which an index has a record. */
+function valuesOf(user: User, field: StoredIndex['fields'][number]): (string | number | null)[] {
+  if (field !== eachTag) return [user[field]];
+  return user.tags.length === 0 ? [null] : [...new Set(user.tags)];
 }
 
 function decodeValue(text: string): string | number | null {

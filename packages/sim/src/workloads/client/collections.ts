@@ -1,13 +1,21 @@
 /**
  * Two releases of an application share a collection, while the indexes that only the new one declares
  * are built and dropped. At every revision, no entry is missing or stale, and no unique value has two
- * owners. Each query returns what the records held during its call, and builds finish after the faults.
+ * owners. Each query returns what the records held during its call, a bulk write changes each match once,
+ * and builds finish and live queries catch up after the faults.
  */
 import { sleep } from '@quorate/base';
-import { atomically, KvError } from '@quorate/client';
-import { Collection, type CollectionOptions, DuplicateError, IndexUnavailableError } from '@quorate/recipes/collection';
+import { atomically, ClosedError, KvError } from '@quorate/client';
+import {
+  type BulkProgress,
+  Collection,
+  type CollectionOptions,
+  DuplicateError,
+  each,
+  IndexUnavailableError,
+} from '@quorate/recipes/collection';
 import { chance, pick } from '../../cluster/random.ts';
-import { type Actor, ClientWorkload } from './client-workload.ts';
+import { type Actor, ClientWorkload, promptMs } from './client-workload.ts';
 import {
   type CollectionState,
   duplicateIn,
@@ -28,9 +36,9 @@ interface Release {
 }
 
 interface Query {
-  readonly team: string;
-  /** Only the new release can sort by score. */
-  readonly range?: { readonly by: 'score'; readonly start: number; readonly end: number };
+  /** Only the new release can select a tag, or sort by score. */
+  readonly where: { readonly team: string } | { readonly tags: string };
+  readonly range?: { readonly by: 'score'; readonly start: number; readonly end: number } | undefined;
   readonly reverse?: boolean;
   readonly limit?: number;
   /** Chooses the order of ids, because two indexes of the new release start with the team. */
@@ -41,10 +49,14 @@ interface Query {
 type CommitCheck = (change: KeyChange, before: CollectionState, after: CollectionState) => string | undefined;
 
 const oldDefinition: CollectionOptions<User> = { unique: ['email'], indexes: ['team'] };
-const newDefinition: CollectionOptions<User> = { unique: ['email', 'handle'], indexes: ['team', ['team', 'score']] };
-const newIndexes = [['handle'], ['team', 'score']];
+const newDefinition: CollectionOptions<User> = {
+  unique: ['email', 'handle'],
+  indexes: ['team', ['team', 'score'], [each('tags'), 'score']],
+};
+const newIndexes = [['handle'], ['team', 'score'], [each('tags'), 'score']];
 /** One is a prefix of the other, and contains the separator of an entry's values. */
 const teams = ['red', 'red 2'];
+const tags = ['a', 'a b', 'c'];
 const isolations = ['serializableSnapshot', 'serializable'] as const;
 
 export class Collections extends ClientWorkload {
@@ -63,6 +75,8 @@ export class Collections extends ClientWorkload {
   readonly #failed = this.sometimes('duplicates fail a build', 2);
   readonly #droppedEarly = this.sometimes('an index is dropped during its build', 2);
   readonly #rejected = this.sometimes('a write is rejected as a duplicate', 15);
+  readonly #rechecked = this.sometimes('a bulk write skips a record that no longer matches', 2);
+  readonly #followed = this.sometimes('a live query yields a changed result', 20);
 
   start(): void {
     this.history.onRevision((changes) => this.#checkRevision(changes));
@@ -101,6 +115,8 @@ export class Collections extends ClientWorkload {
     const step = (steps: typeof writes) => () => this.#explained(() => pick(this.random, steps).call(this, release));
     this.repeat(release.actor, 'a write', () => this.concurrently(1 + this.random.below(3), step(writes)));
     this.repeat(release.actor, 'a query', step(queries));
+    this.repeat(release.actor, 'a bulk write', step([this.#updateAll, this.#updateAll, this.#deleteAll]), 3_000);
+    this.repeat(release.actor, 'a live query', step([this.#follow]), 3_000);
     if (!release.isNew) this.repeat(release.actor, 'a racing write', step([this.#raceWithBuild]), 100);
   }
 
@@ -164,7 +180,7 @@ export class Collections extends ClientWorkload {
   async #update({ actor, users }: Release): Promise<void> {
     const change = async (old: User | undefined): Promise<User> => {
       const drawn = this.#drawUser(actor);
-      const user = { ...(old ?? drawn), score: drawn.score, stamp: drawn.stamp };
+      const user = { ...(old ?? drawn), score: drawn.score, tags: drawn.tags, stamp: drawn.stamp };
       this.#commitChecks.set(user.stamp, ({ previous, lease }) => {
         if (stampOf(previous) !== old?.stamp) return 'overwrote a version that it had not read';
         return lease === (previous?.lease ?? 0n) ? undefined : 'did not keep the TTL';
@@ -181,6 +197,78 @@ export class Collections extends ClientWorkload {
     await users.delete(id, this.limits(actor));
     const isGone = statesSince().some((state) => !state.users.has(id));
     this.expect(isGone, () => `${id} outlived its delete`);
+  }
+
+  /** Moves the matches within the index, or out of the query's range. */
+  async #updateAll({ actor, users, isNew }: Release): Promise<void> {
+    const { where, range } = this.#drawQuery(isNew);
+    const written = new Set<string>();
+    const change = async (old: User, id: string): Promise<User> => {
+      const { score, tags, stamp } = this.#drawUser(actor);
+      this.#commitChecks.set(stamp, ({ previous, lease }) => {
+        if (stampOf(previous) !== old.stamp) return 'overwrote a version that it had not read';
+        if (!matches(old, { where, range })) return 'changed a record that did not match';
+        if (written.has(id)) return `visited ${id} again`;
+        written.add(id);
+        return lease === previous!.lease ? undefined : 'did not keep the TTL';
+      });
+      await this.rest(actor, 50);
+      return { ...old, score, tags, stamp };
+    };
+    const statesSince = this.#observe();
+    const onProgress = (progress: BulkProgress): void => {
+      this.#rechecked(progress.written < progress.visited);
+      this.disturb(actor);
+    };
+    const count = await users.updateAll(where, change, { ...range, ...this.limits(actor), onProgress });
+    this.expect(count === written.size, () => `updateAll returned ${count}, but wrote [${[...written]}]`);
+    const missed = matchingThroughout(statesSince(), { where, range }).filter((id) => !written.has(id));
+    this.expect(missed.length === 0, () => `updateAll missed ${missed}`);
+  }
+
+  async #deleteAll({ actor, users, isNew }: Release): Promise<void> {
+    const { where, range } = this.#drawQuery(isNew);
+    const statesSince = this.#observe();
+    const onProgress = (): void => this.disturb(actor);
+    const count = await users.deleteAll(where, { ...range, ...this.limits(actor), onProgress });
+    const states = statesSince();
+    const missed = matchingThroughout(states, { where, range });
+    this.expect(missed.length === 0, () => `deleteAll missed ${missed}`);
+    const deleted = states
+      .slice(1)
+      .flatMap(({ users }, i) => select(states[i]!, { where, range }).filter(([id]) => !users.has(id)));
+    this.expect(count <= deleted.length, () => `deleteAll returned ${count}, but only [${describe(deleted)}] matched`);
+  }
+
+  /** Reads whenever its result is outdated, so a lost wakeup leaves it waiting until another write, or forever. */
+  async #follow({ actor, users, isNew }: Release): Promise<void> {
+    const query = this.#drawQuery(isNew);
+    const { where, range, ...page } = query;
+    const resultOf = (state: CollectionState): string => describe(select(state, query));
+    let statesSince = this.#observe();
+    let isFirst = true;
+    let restsLeft = 1 + this.random.below(8);
+    const results = users.follow(where, { ...range, ...page });
+    try {
+      for (;;) {
+        // The new release may have to wait for a build.
+        const { value } = await (isNew ? results.next() : this.promptly(2 * promptMs, 'a live query', results.next()));
+        if (value === undefined) throw new ClosedError();
+        const found = describe(value);
+        const isRight = statesSince().some((state) => resultOf(state) === found);
+        this.expect(isRight, () => `the live query ${JSON.stringify(query)} returned [${found}]`);
+        this.#followed(!isFirst);
+        isFirst = false;
+        do {
+          if (restsLeft-- === 0) return;
+          this.disturb(actor);
+          await this.rest(actor, 500);
+        } while (resultOf(this.#state) === found);
+        statesSince = this.#observe();
+      }
+    } finally {
+      await results.return();
+    }
   }
 
   /** Hands the unique values of one record to another in a single commit. */
@@ -213,12 +301,12 @@ export class Collections extends ClientWorkload {
   /** Writes a record that depends on a query, whose result must still hold at the commit. */
   async #rank({ actor, users, isNew }: Release): Promise<void> {
     const query = this.#drawQuery(isNew);
-    const { team, range, ...page } = query;
+    const { where, range, ...page } = query;
     const options = { ...this.limits(actor), isolation: pick(this.random, isolations) };
     const ranked = await atomically(
       actor.space,
       async (tx) => {
-        const found = describe(await users.in(tx).map({ team }, { ...range, ...page }));
+        const found = describe(await users.in(tx).map(where, { ...range, ...page }));
         const user = this.#drawUser(actor);
         this.#commitChecks.set(user.stamp, (_, before) =>
           describe(select(before, query)) === found ? undefined : `committed after the outdated result [${found}]`,
@@ -245,13 +333,13 @@ export class Collections extends ClientWorkload {
 
   async #list({ actor, users, isNew }: Release): Promise<void> {
     const query = this.#drawQuery(isNew);
-    const { team, range, ...page } = query;
+    const { where, range, ...page } = query;
     const options = { ...range, ...page, ...this.limits(actor) };
     const statesSince = this.#observe();
     const found: [string, User][] = [];
-    if (chance(this.random, 60)) found.push(...(await users.map({ team }, options)));
+    if (chance(this.random, 60)) found.push(...(await users.map(where, options)));
     else {
-      for await (const record of users.scan({ team }, options)) {
+      for await (const record of users.scan(where, options)) {
         found.push(record);
         await this.rest(actor, 100);
       }
@@ -263,7 +351,7 @@ export class Collections extends ClientWorkload {
   async #count({ actor, users, isNew }: Release): Promise<void> {
     const query = { ...this.#drawQuery(isNew), limit: 0 };
     const statesSince = this.#observe();
-    const count = await users.count({ team: query.team }, { ...query.range, ...this.limits(actor) });
+    const count = await users.count(query.where, { ...query.range, ...this.limits(actor) });
     const isRight = statesSince().some((state) => select(state, query).length === count);
     this.expect(isRight, () => `the count of ${JSON.stringify(query)} returned ${count}`);
   }
@@ -305,6 +393,7 @@ export class Collections extends ClientWorkload {
       handle: isCommon ? `h${random.below(3)}` : pick(random, [stamp, stamp, null]),
       team: pick(random, teams),
       score: random.below(7) - 3,
+      tags: Array.from({ length: random.below(4) }, () => pick(random, tags)),
       stamp,
     };
   }
@@ -317,7 +406,8 @@ export class Collections extends ClientWorkload {
     const { random } = this;
     const range = { by: 'score', start: -random.below(4), end: 1 + random.below(4) } as const;
     const page = { reverse: chance(random, 50), limit: pick(random, [0, 0, 2]) };
-    return { team: pick(random, teams), ...page, ...(isNew && chance(random, 80) ? { range } : { by: [] }) };
+    if (isNew && chance(random, 30)) return { where: { tags: pick(random, tags) }, range, ...page };
+    return { where: { team: pick(random, teams) }, ...page, ...(isNew && chance(random, 80) ? { range } : { by: [] }) };
   }
 
   #checkRevision(changes: readonly KeyChange[]): void {
@@ -353,11 +443,21 @@ export class Collections extends ClientWorkload {
 }
 
 /** Evaluates a query on the records alone. */
-function select({ users }: CollectionState, { team, range, reverse, limit }: Query): [string, User][] {
+function select({ users }: CollectionState, query: Query): [string, User][] {
+  const { range, reverse, limit } = query;
   const found = [...users]
-    .filter(([, user]) => user.team === team && (!range || (user.score >= range.start && user.score < range.end)))
+    .filter(([, user]) => matches(user, query))
     .sort(([aId, a], [bId, b]) => (range && a.score - b.score) || (aId < bId ? -1 : 1));
   return (reverse ? found.reverse() : found).slice(0, limit || found.length);
+}
+
+function matches(user: User | undefined, { where, range }: Query): boolean {
+  if (user === undefined || (range && (user.score < range.start || user.score >= range.end))) return false;
+  return 'team' in where ? user.team === where.team : user.tags.includes(where.tags);
+}
+
+function matchingThroughout(states: readonly CollectionState[], query: Query): string[] {
+  return [...states[0]!.users.keys()].filter((id) => states.every(({ users }) => matches(users.get(id), query)));
 }
 
 function describe(records: Iterable<readonly [string, User]>): string {

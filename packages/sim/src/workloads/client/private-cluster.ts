@@ -23,13 +23,16 @@ export class PrivateCluster implements AppNetwork {
   readonly truths: ReferenceHistory[] = [];
   readonly #cluster: SimCluster;
   readonly #name: string;
+  readonly #recordKey: string | undefined;
   #host: SimMember | undefined;
   #port: ClientPort | undefined;
   /** The number of each write in the current history. All writes are distinct. */
   #writes: number[] = [];
   #writeCount = 0;
 
-  constructor(cluster: SimCluster, random: Random, name: string) {
+  /** With `recordKey`, each write also stores its number there, as a JSON object. */
+  constructor(cluster: SimCluster, random: Random, name: string, recordKey?: string) {
+    this.#recordKey = recordKey;
     this.#name = name;
     this.#cluster = cluster;
     this.scheduler = cluster.scheduler;
@@ -90,6 +93,7 @@ export class PrivateCluster implements AppNetwork {
   /** Creates a key, and overwrites one that all writes share. */
   async write(number: number = ++this.#writeCount): Promise<void> {
     const success = [op.put(`k/${number}`, ''), op.put('k/last', String(number))];
+    if (this.#recordKey !== undefined) success.push(op.put(this.#recordKey, JSON.stringify({ number })));
     const { error } = await this.#cluster.requests.send(this.#host!, services.kv.methods.txn, { success });
     if (error !== undefined) throw new Error(`a write to ${this.#name} failed with ${error}`);
     this.#writes.push(number);

@@ -1,11 +1,12 @@
 /**
  * Clients of a cluster that is wiped, or restored from an older backup. Whether or not its revision
- * went back, a watch fails, a followed map reloads, and the backup recorder starts a new series, so
- * that no series mixes two histories.
+ * went back, a watch fails, a followed map and a live query reload, and the backup recorder starts
+ * a new series, so that no series mixes two histories.
  */
 import { record, selectSeries } from '@quorate/backup';
 import { MemoryDisk } from '@quorate/base';
 import { type LiveMap, StoreReplacedError } from '@quorate/client';
+import { Collection } from '@quorate/recipes/collection';
 import { jitter } from '../../apps/message-faults.ts';
 import { type AppContext, SimApp } from '../../apps/sim-app.ts';
 import { chance, logUniform, pick, shuffled } from '../../cluster/random.ts';
@@ -13,12 +14,19 @@ import { BaseWorkload } from '../base-workload.ts';
 import { lastChangeOf, recorderDisk, restoredKeys, trueKeys } from './backup.ts';
 import { PrivateCluster } from './private-cluster.ts';
 
+const recordKey = 'collection/writes/records/last';
+
 export class Restores extends BaseWorkload {
-  readonly #source = new PrivateCluster(this.context.cluster, this.context.random, 'replaceable');
+  readonly #source = new PrivateCluster(this.context.cluster, this.context.random, 'replaceable', recordKey);
   readonly #disk = new MemoryDisk();
   readonly #recorder = new SimApp(this.#source, { name: 'archiver', main: (app) => this.#record(app) });
-  readonly #reader = new SimApp(this.#source, { name: 'follower', main: (app) => this.#read(app) });
+  readonly #reader = new SimApp(this.#source, {
+    name: 'follower',
+    main: async (app) => void (await Promise.all([this.#read(app), this.#query(app)])),
+  });
   #map: LiveMap<string> | undefined;
+  /** The JSON of the live query's records. */
+  #result: string | undefined;
   /** The last revision that the current watch delivered, and the history that it belongs to. */
   #watched: { readonly incarnation: number; readonly revision: number } | undefined;
   #isDone = false;
@@ -95,6 +103,8 @@ export class Restores extends BaseWorkload {
     return this.context.cluster.waitFor(() => {
       const isCurrent = this.#watched?.incarnation === truths.length && this.#watched.revision === truth.lastRevision;
       if (!isCurrent) return 'a watch to follow the replaced cluster';
+      if (this.#result !== `[${truth.at(recordKey, truth.lastRevision)?.value ?? ''}]`)
+        return 'a live query to have the records of the replaced cluster';
       const isSame = this.#map !== undefined && JSON.stringify([...this.#map].sort()) === keys;
       return isSame ? undefined : 'a map to have the keys of the replaced cluster';
     }, 30_000);
@@ -128,6 +138,10 @@ export class Restores extends BaseWorkload {
       signal: new AbortController().signal,
       onEvent: (event) => trace.add(`the archiver reports ${event.kind}`),
     });
+  }
+
+  async #query({ db }: AppContext): Promise<void> {
+    for await (const page of new Collection(db, 'writes').follow()) this.#result = JSON.stringify([...page.values()]);
   }
 
   async #read({ db }: AppContext): Promise<void> {
