@@ -20,6 +20,15 @@ export const collections: readonly Bug[] = [
     to: '[isUnchanged]',
   },
   {
+    id: 'removed-element-keeps-its-entry',
+    test: 'test/integration/collection.test.ts',
+    fault:
+      'A write that keeps one element of an array removes none of its entries, so count includes removed elements.',
+    file: 'packages/recipes/src/collection/entries.ts',
+    from: '!to?.keys.includes(key) &&',
+    to: '!to?.keys.some((kept) => from!.keys.includes(kept)) &&',
+  },
+  {
     id: 'query-trusts-a-cached-schema',
     violates: 'safety',
     fault: 'A query does not check that its index is still ready, so it misses records after a drop.',

@@ -2,13 +2,13 @@
 import { createRequire } from 'node:module';
 import fc from 'fast-check';
 import { atomically, open } from 'quorate';
-import { Collection, DuplicateError } from 'quorate/collection';
+import { Collection, DuplicateError, each, missing } from 'quorate/collection';
 import { expect, onTestFinished, test } from 'vitest';
 import { describeHandles } from '../../support/embedded/every-handle.ts';
 import { freshSeed } from '../../support/fresh-seed.ts';
 
 type Scalar = string | number | boolean | Date | null;
-type Row = { a?: Scalar; b?: Scalar; n?: { u?: Scalar } };
+type Row = { a?: Scalar; b?: Scalar; n?: { u?: Scalar }; t?: Scalar[] };
 type SqlValue = string | number | null;
 
 interface Statement {
@@ -33,6 +33,7 @@ const row: fc.Arbitrary<Row> = fc.record(
   {
     a: fc.oneof(fc.constantFrom('Ann', -1), nullable),
     b: nullable,
+    t: fc.array(fc.constantFrom('Ann', 'Ann Lee', '1', 1, 2.5, null), { maxLength: 4 }),
     n: fc.record({ u: nullable }, { requiredKeys: [] }),
   },
   { requiredKeys: [] },
@@ -42,9 +43,10 @@ const writes = fc.array(fc.tuple(text.filter(Boolean), fc.option(row, { nil: und
   maxLength: 60,
 });
 const columns = { a: 'a', b: 'b', 'n.u': 'u' } as const;
-type Field = keyof typeof columns;
+type Column = keyof typeof columns;
+type Field = Column | 't';
 /** The fields that a query selects, and those that then determine its order. */
-const shapes: [where: Field[], order: Field[]][] = [
+const shapes: [where: Field[], order: Column[]][] = [
   [[], []],
   [[], ['a', 'b']],
   [[], ['n.u']],
@@ -52,6 +54,8 @@ const shapes: [where: Field[], order: Field[]][] = [
   [['b', 'a'], []],
   [['n.u'], []],
   [['b'], ['n.u']],
+  [['t'], ['a']],
+  [['a', 't'], []],
 ];
 const query = fc.record({
   shape: fc.constantFrom(...shapes),
@@ -59,6 +63,7 @@ const query = fc.record({
   like: fc.nat(),
   start: fc.option(scalar, { nil: undefined, freq: 2 }),
   end: fc.option(scalar, { nil: undefined, freq: 2 }),
+  startsWith: fc.option(fc.oneof(fc.constantFrom('', 'Ann', 'Ann ', '1'), text), { nil: undefined, freq: 2 }),
   reverse: fc.boolean(),
   limit: fc.integer({ min: 1, max: 5 }),
 });
@@ -72,6 +77,10 @@ test.skipIf(!hasSqlite)('every write and query has the result that it has in SQL
     if (typeof value === 'boolean') return value ? -Number.MAX_VALUE : Number.NEGATIVE_INFINITY;
     return value instanceof Date ? value.toISOString() : (value ?? null);
   };
+  const typeOf = (value: Scalar): string => (value instanceof Date ? 'string' : typeof value);
+  const sqlTypeOf = (column: string): string =>
+    `CASE WHEN typeof(${column}) = 'text' THEN 'string' WHEN ${column} <= ${-Number.MAX_VALUE} THEN 'boolean' WHEN ${column} NOT NULL THEN 'number' END`;
+  const elements = "SELECT value FROM json_each(t.json, '$.t') WHERE value NOT NULL";
   const hex = (id: string): string => Buffer.from(id).toString('hex');
   const upsert = sqlite.prepare(
     'INSERT INTO t VALUES (?, ?, ?, ?, ?) ON CONFLICT (id) DO UPDATE SET a = excluded.a, b = excluded.b, u = excluded.u, json = excluded.json',
@@ -89,7 +98,13 @@ test.skipIf(!hasSqlite)('every write and query has the result that it has in SQL
     const name = `run${runCount++}`;
     const early = new Collection<Row>(db, name, { unique: ['n.u'] });
     // The other indexes are built halfway, and then maintained by a writer that does not declare them.
-    const rows = new Collection<Row>(db, name, { unique: ['n.u', ['b', 'n.u']], indexes: [['a', 'b']] });
+    const rows = new Collection<Row>(db, name, {
+      unique: ['n.u', ['b', 'n.u']],
+      indexes: [
+        ['a', 'b'],
+        [each('t'), 'a'],
+      ],
+    });
     for (const [i, [id, record]] of changes.entries()) {
       if (i === changes.length >> 1) await rows.ready();
       if (record === undefined) {
@@ -108,24 +123,37 @@ test.skipIf(!hasSqlite)('every write and query has the result that it has in SQL
     for (const { shape, like, reverse, limit, ...bounds } of queries) {
       const [fields, order] = shape;
       const model = changes[like % changes.length]?.[1];
-      const modelValue = (field: Field): Scalar => (field === 'n.u' ? model?.n?.u : model?.[field]) ?? null;
+      const modelValue = (field: Field): Scalar =>
+        (field === 'n.u' ? model?.n?.u : field === 't' ? model?.t?.at(-1) : model?.[field]) ?? null;
       const where = Object.fromEntries(fields.map((field) => [field, modelValue(field)]));
       const [by] = order;
-      const { start, end } = by === undefined ? { start: undefined, end: undefined } : bounds;
-      const conditions = fields.map((field): [string, Scalar] => [`${columns[field]} IS ?`, modelValue(field)]);
+      const { start, end, startsWith } = by === undefined ? ({} as Partial<typeof bounds>) : bounds;
+      const range = { by, start, end, startsWith };
+      const types = new Set([start, end, startsWith].flatMap((bound) => (bound === undefined ? [] : typeOf(bound))));
+      if (types.size > 1) {
+        await expect(rows.map(where, range)).rejects.toThrow('values of one type');
+        continue;
+      }
+      const conditions = fields.map((field): [string, Scalar] => [
+        field === 't'
+          ? `coalesce(? IN (${elements}), FALSE) ${modelValue(field) === null ? `OR NOT EXISTS (${elements})` : ''}`
+          : `${columns[field]} IS ?`,
+        modelValue(field),
+      ]);
+      for (const type of types) conditions.push([`${sqlTypeOf(columns[by!])} = ?`, type]);
+      if (startsWith !== undefined) conditions.push([`hex(${columns[by!]}) LIKE ?`, `${hex(startsWith)}%`]);
       if (start !== undefined) conditions.push([`${columns[by!]} >= ?`, start]);
       if (end !== undefined) conditions.push([`${columns[by!]} < ?`, end]);
-      const filter = ['TRUE', ...conditions.map(([condition]) => condition)].join(' AND ');
+      const filter = ['TRUE', ...conditions.map(([condition]) => `(${condition})`)].join(' AND ');
       const sorting = [...order.map((field) => columns[field]), 'id'].join(', ');
       const ascending = sqlite
         .prepare(`SELECT id, json FROM t WHERE ${filter} ORDER BY ${sorting}`)
         .all(...conditions.map(([, value]) => toSql(value)))
         .map(({ id, json }) => [Buffer.from(id, 'hex').toString(), JSON.parse(json)]);
-      const range = { by, start, end };
       expect([...(await rows.map(where, range))]).toEqual(ascending);
       expect(await rows.count(where, range)).toBe(ascending.length);
-      if (fields.length > 0 && start === undefined && end === undefined)
-        expect(await rows.find(where)).toEqual(ascending[0]);
+      const strict = Object.fromEntries(fields.map((field) => [field, modelValue(field) ?? missing]));
+      if (fields.length > 0 && types.size === 0) expect(await rows.find(strict)).toEqual(ascending[0]);
       // Swapped bounds are an error in reverse.
       const paging = { ...range, limit, reverse: reverse && ascending.length > 0 };
       const expected = paging.reverse ? ascending.toReversed() : ascending;
@@ -141,7 +169,7 @@ test.skipIf(!hasSqlite)('every write and query has the result that it has in SQL
     }
     expect(await rows.reindex()).toEqual({ added: 0, removed: 0 });
   };
-  await fc.assert(fc.asyncProperty(writes, fc.array(query, { minLength: 10 }), check), { seed, numRuns: 40 });
+  await fc.assert(fc.asyncProperty(writes, fc.array(query, { minLength: 20 }), check), { seed, numRuns: 40 });
 });
 
 describeHandles((handle) => {
@@ -169,5 +197,15 @@ describeHandles((handle) => {
 
     await users.dropIndex('email');
     expect(await handle().text.count('tenant/collection/users/index/')).toBe(300);
+  });
+
+  test('builds and maintains a unique index on the largest arrays', async () => {
+    const tagsOf = (prefix: string) => ({ tags: Array.from({ length: 50 }, (_, i) => `${prefix}-${i}`) });
+    await new Collection(handle(), 'posts').putAll(['a', 'b', 'c'].map((id) => [id, tagsOf(id)]));
+    const posts = new Collection<{ tags: string[] }>(handle(), 'posts', { unique: [each('tags')] });
+    await posts.put('b', tagsOf('new'));
+    await expect(posts.put('d', { tags: ['b-0', 'c-49'] })).rejects.toMatchObject({ ids: ['c', 'd'] });
+    expect([(await posts.find({ tags: 'new-7' }))?.[0], await posts.count({ tags: 'b-7' })]).toEqual(['b', 0]);
+    expect(await posts.reindex()).toEqual({ added: 0, removed: 0 });
   });
 });
