@@ -44,4 +44,12 @@ export const collections: readonly Bug[] = [
     from: '.filter(({ id, row }) => this.#matches(id, row))',
     to: '',
   },
+  {
+    id: 'drop-restores-swept-indexes',
+    violates: 'safety',
+    fault: 'A drop in a full store restores the other indexes as they were, so they are ready without their entries.',
+    file: 'packages/recipes/src/collection/catalog.ts',
+    from: "(isLive(index) ? { ...index, id: newId(), state: 'building' } : index)",
+    to: 'index',
+  },
 ];

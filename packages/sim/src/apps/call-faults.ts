@@ -4,9 +4,10 @@
  * fails, repeats or is overtaken while all others go on, in any topology.
  */
 import { type Clock, type Random, sleep, unlessAborted } from '@quorate/base';
-import { type CallOptions, ClosedError, RpcError, StatusCode } from '@quorate/client';
+import { type CallOptions, ClosedError, KvError, RpcError, StatusCode } from '@quorate/client';
 import { type BidiCall, type Caller, deadlineError, isRead, within } from '@quorate/client/internal';
 import { type MethodInfo, type RequestOp, services, type TxnRequest } from '@quorate/proto';
+import { txnCost } from '@quorate/quota';
 import { chance, logUniform, pick } from '../cluster/random.ts';
 
 export interface CallFaultRates {
@@ -56,6 +57,8 @@ export function drawCallFaultRates(random: Random): CallFaultRates {
 }
 
 export class CallFaults {
+  /** Rejects these processes' puts and lease grants as a full store does, without affecting other workloads. */
+  isFull = false;
   readonly #options: CallFaultOptions;
   /** Number of calls so far, by kind. */
   readonly #counts = new Map<string, number>();
@@ -117,6 +120,8 @@ export class CallFaults {
     options: CallOptions = {},
   ): Promise<Response> {
     for (const resolve of this.#waiters.splice(0)) resolve();
+    if (this.isFull && needsSpace(method, method.request.create(request)))
+      return Promise.reject(new KvError('noSpace'));
     const { timeoutMs, signal } = options;
     const fault = this.#drawFault(target, method, request, options);
     if (fault === undefined) return caller.unary(method, request, options);
@@ -247,4 +252,9 @@ function shapeOf(request: Partial<TxnRequest> & { readonly key?: Buffer }): stri
     return requestPut ? 'put' : requestRange ? 'get' : 'delete';
   };
   return `${compare.length} (${[...new Set(success.map(shapeOfOp))]})`;
+}
+
+function needsSpace({ path }: { readonly path: string }, request: unknown): boolean {
+  if (path === services.kv.methods.txn.path) return txnCost(request as TxnRequest) > 0;
+  return path === services.kv.methods.put.path || path === services.lease.methods.leaseGrant.path;
 }

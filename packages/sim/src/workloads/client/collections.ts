@@ -1,11 +1,12 @@
 /**
  * Two releases of an application share a collection, while the indexes that only the new one declares
- * are built and dropped. At every revision, no entry is missing or stale, and no unique value has two
+ * are built and dropped, also in a full store. At every revision, no entry is missing or stale, and no unique value has two
  * owners. Each query returns what the records held during its call, a bulk write changes each match once,
  * and builds finish and live queries catch up after the faults.
  */
 import { sleep } from '@quorate/base';
 import { atomically, ClosedError, KvError } from '@quorate/client';
+import { isNoSpace } from '@quorate/client/internal';
 import {
   type BulkProgress,
   Collection,
@@ -14,7 +15,7 @@ import {
   each,
   IndexUnavailableError,
 } from '@quorate/recipes/collection';
-import { chance, pick } from '../../cluster/random.ts';
+import { chance, logUniform, pick } from '../../cluster/random.ts';
 import { type Actor, ClientWorkload, promptMs } from './client-workload.ts';
 import {
   type CollectionState,
@@ -69,11 +70,14 @@ export class Collections extends ClientWorkload {
   readonly #ttlPercent = pick(this.random, [0, 20, 60]);
   /** Share of the handles that may be taken, which fails a build. */
   readonly #commonHandlePercent = pick(this.random, [0, 0, 10, 50]);
+  /** Share of the drops that find the store full. */
+  readonly #fullPercent = this.calm === undefined ? pick(this.random, [0, 30, 70]) : 0;
   readonly #buildWaiters: (() => void)[] = [];
   readonly #built = this.sometimes('an index is built from existing records', 20);
   readonly #overlapped = this.sometimes('a record changes during a build', 15);
   readonly #failed = this.sometimes('duplicates fail a build', 2);
   readonly #droppedEarly = this.sometimes('an index is dropped during its build', 2);
+  readonly #droppedWhenFull = this.sometimes('a drop in a full store deletes the schema', 5);
   readonly #rejected = this.sometimes('a write is rejected as a duplicate', 15);
   readonly #rechecked = this.sometimes('a bulk write skips a record that no longer matches', 2);
   readonly #followed = this.sometimes('a live query yields a changed result', 20);
@@ -141,12 +145,30 @@ export class Collections extends ClientWorkload {
 
   async #drop({ actor, users }: Release): Promise<void> {
     if (this.phase !== 'faults') return;
+    if (!this.callFaults.isFull && chance(this.random, this.#fullPercent)) await this.#fill(actor);
     const fields = pick(this.random, newIndexes);
     const index = indexOn(this.#state, fields);
     this.disturb(actor);
-    await users.dropIndex(fields, this.limits(actor));
+    // A duplicate can fail the new build of another index.
+    await this.#explained(async () => void (await this.#despiteFullStore(users.dropIndex(fields, this.limits(actor)))));
     const left = index === undefined ? [] : this.history.under(`${indexPrefix}${index.id}/`);
     this.expect(left.length === 0, () => `dropping the index on ${fields} left ${left[0]!.key}`);
+  }
+
+  /** Fills the store for a while, and starts a process there that may declare an index that the schema lacks. */
+  async #fill(actor: Actor): Promise<void> {
+    const forMs = logUniform(this.random, 100, 3_000);
+    this.context.trace.addFault(`the store of a collection is full for ${forMs} ms`);
+    this.callFaults.isFull = true;
+    this.context.scheduler.after(forMs, () => (this.callFaults.isFull = false));
+    if (chance(this.random, 50)) await this.#delete(this.#release(actor, true));
+  }
+
+  #despiteFullStore<Result>(call: Promise<Result>): Promise<Result> {
+    return call.catch((error: unknown) => {
+      this.expect(!isNoSpace(error), () => 'a full store rejected a delete or a drop');
+      throw error;
+    });
   }
 
   async #put({ actor, users, isNew }: Release): Promise<void> {
@@ -194,7 +216,7 @@ export class Collections extends ClientWorkload {
   async #delete({ actor, users }: Release): Promise<void> {
     const id = pick(this.random, this.#ids);
     const statesSince = this.#observe();
-    await users.delete(id, this.limits(actor));
+    await this.#despiteFullStore(users.delete(id, this.limits(actor)));
     const isGone = statesSince().some((state) => !state.users.has(id));
     this.expect(isGone, () => `${id} outlived its delete`);
   }
@@ -413,6 +435,7 @@ export class Collections extends ClientWorkload {
   #checkRevision(changes: readonly KeyChange[]): void {
     const [before, after] = [this.#state, stateOf(this.history.live)];
     this.#states.push(after);
+    this.#droppedWhenFull(before.indexes.length > 0 && after.indexes.length === 0);
     for (const violation of violationsOf(this.history.live, after)) this.expect(false, () => violation);
     for (const change of changes.filter(({ key }) => key.startsWith(recordPrefix))) {
       this.#overlapped(this.#building() !== undefined);
