@@ -34,7 +34,7 @@ async function afterMistake() {
   return { cluster, restore, values };
 }
 
-const namesOf = ({ unchanged, ...groups }: RestoredKeys): Record<string, readonly string[]> =>
+const namesOf = ({ unchanged, firstRejection, ...groups }: RestoredKeys): Record<string, readonly string[]> =>
   Object.fromEntries(Object.entries(groups).map(([name, { examples }]) => [name, examples]));
 
 test('restores deleted keys and keeps later writes', async () => {
@@ -46,6 +46,7 @@ test('restores deleted keys and keeps later writes', async () => {
     added: ['app/new'],
     expired: ['app/lost'],
     conflicts: [],
+    rejected: [],
   };
   expect(namesOf(await restore({ writes: false }))).toEqual(expected);
   expect(values()).toEqual(before);

@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { isSchemaKey } from '@quorate/recipes/collection/tool-writes';
 import { fromBytes } from '../text/bytes.ts';
 import { type Entry, endLine, type Line, LineError, parseLine } from './format.ts';
 import { type TextLine, textLines } from './text-lines.ts';
@@ -20,6 +21,8 @@ export interface InputSummary {
   readonly highestKey: Buffer;
   /** The entry with the highest `requestBytesOf`. */
   readonly largest: NumberedEntry;
+  /** The entries that hold the schema of a collection, which is needed before its records. */
+  readonly schemas: Entry[];
 }
 
 export interface CheckedInput {
@@ -129,10 +132,11 @@ async function check(
         throw new LineError(lineNumber, `${problem}; change all of its lines, or remove "lease" from this one`);
       }
     }
-    if (summary === undefined) summary = { count: 0, lowestKey: key, highestKey: key, largest: entry };
+    if (summary === undefined) summary = { count: 0, lowestKey: key, highestKey: key, largest: entry, schemas: [] };
     else if (key.compare(summary.highestKey) > 0) summary.highestKey = key;
     else unsortedLines.set(fromBytes(key), lineNumber);
     if (key.compare(summary.lowestKey) < 0) summary.lowestKey = key;
+    if (isSchemaKey(fromBytes(key))) summary.schemas.push(entry);
     const requestBytes = requestBytesOf(entry);
     if (requestBytes > largestBytes) [summary.largest, largestBytes] = [entry, requestBytes];
     onProgress(++summary.count);

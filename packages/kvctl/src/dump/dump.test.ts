@@ -103,7 +103,7 @@ test('skips the other keys of a lease that expires during the load', async () =>
   for (const id of cluster.leases.keys()) cluster.endLease(id);
   await loader.write(inputOf(['index'], { ttl: 5, lease: 'x' }), running, () => {});
   expect(cluster.state).toEqual({});
-  expect(loader.counts).toEqual({ written: 1, keptLease: 0, expired: 1 });
+  expect(loader.counts).toEqual({ written: 1, keptLease: 0, expired: 1, derived: 0 });
 });
 
 test('does not replace a key that is created after the check', async () => {
