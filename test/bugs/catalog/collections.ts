@@ -29,6 +29,14 @@ export const collections: readonly Bug[] = [
     to: '!to?.keys.some((kept) => from!.keys.includes(kept)) &&',
   },
   {
+    id: 'tool-commits-an-outdated-plan',
+    violates: 'safety',
+    fault: 'A tool does not check the keys that it has read, so it leaves the entries of a concurrent write behind.',
+    file: 'packages/recipes/src/collection/tool-writes.ts',
+    from: 'compare: [...onSuccess.compare, ...onFailure.compare],',
+    to: 'compare: [],',
+  },
+  {
     id: 'query-trusts-a-cached-schema',
     violates: 'safety',
     fault: 'A query does not check that its index is still ready, so it misses records after a drop.',

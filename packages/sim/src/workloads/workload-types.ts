@@ -4,6 +4,7 @@ import { Backups } from './client/backup.ts';
 import { Caches } from './client/cache.ts';
 import { Calls } from './client/calls.ts';
 import { clientWorkload, ownCluster, remoteOnly } from './client/client-workload.ts';
+import { CollectionTools } from './client/collection-tools.ts';
 import { Collections } from './client/collections.ts';
 import { Elections } from './client/elections.ts';
 import { ExactlyOnce } from './client/exactly-once.ts';
@@ -99,4 +100,5 @@ export const workloadTypes: readonly WorkloadType[] = [
   embeddedFullDiskWorkload,
   clientWorkload('client-shop', Shop, { sizes: [1, 3] }),
   clientWorkload('client-collections', Collections),
+  clientWorkload('client-collection-tools', CollectionTools),
 ];
