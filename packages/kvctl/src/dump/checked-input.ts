@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { isSchemaKey } from '@quorate/recipes/collection/tool-writes';
+import { isStoredSchema } from '@quorate/recipes/collection/tool-writes';
 import { fromBytes } from '../text/bytes.ts';
 import { type Entry, endLine, type Line, LineError, parseLine } from './format.ts';
 import { type TextLine, textLines } from './text-lines.ts';
@@ -136,7 +136,7 @@ async function check(
     else if (key.compare(summary.highestKey) > 0) summary.highestKey = key;
     else unsortedLines.set(fromBytes(key), lineNumber);
     if (key.compare(summary.lowestKey) < 0) summary.lowestKey = key;
-    if (isSchemaKey(fromBytes(key))) summary.schemas.push(entry);
+    if (isStoredSchema(fromBytes(key), entry.value)) summary.schemas.push(entry);
     const requestBytes = requestBytesOf(entry);
     if (requestBytes > largestBytes) [summary.largest, largestBytes] = [entry, requestBytes];
     onProgress(++summary.count);

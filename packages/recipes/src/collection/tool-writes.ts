@@ -47,63 +47,31 @@ export async function commitWithEntries<Outcome extends TxnOutcome>(
   throw new Error('other clients keep changing the same records of a collection; nothing was written, so retry');
 }
 
-/** Returns true if the key would be the schema of a collection. */
-export function isSchemaKey(key: string): boolean {
-  return key.endsWith('/schema') && key === `${rootsOf(key).at(-1)}schema`;
+/** Returns true for the schema of a collection. */
+export function isStoredSchema(key: string, value: Uint8Array): boolean {
+  return key.endsWith('/schema') && key === `${rootsOf(key).at(-1)}schema` && isSchema(value);
 }
 
-/**
- * Copies collections from a dump or a backup. The caller skips their derived keys, and writes their records with
- * {@link commitWithEntries}, so the indexes are right wherever it stops.
- */
-export class CollectionCopy {
-  readonly #send: SendTxn;
-  /** The schemas of the source, by root. */
-  readonly #schemas = new Map<string, Uint8Array>();
-  readonly #isStored = new Map<string, Promise<boolean>>();
+/** Returns true for a schema, an entry or a checkpoint. A copy of a collection skips these, and derives them instead. */
+export function isDerived(key: string, value: Uint8Array): boolean {
+  return /collection\/[^/]+\/index\/[\da-z]{8}\/(?:entries\/|checkpoint$)/.test(key) || isStoredSchema(key, value);
+}
 
-  constructor(send: SendTxn) {
-    this.#send = send;
-  }
-
-  /** Notes a key of the source for which {@link isSchemaKey} holds. Call it for all of them before the other methods. */
-  note(key: string, value: Uint8Array): void {
-    if (isSchema(value)) this.#schemas.set(rootsOf(key).at(-1)!, Uint8Array.from(value));
-  }
-
-  /** Returns true for the schema and the index keys of a collection of the source or of the store. */
-  async isDerived(key: string): Promise<boolean> {
-    for (const root of rootsOf(key)) {
-      if (key !== `${root}schema` && !key.startsWith(`${root}index/`)) continue;
-      if (this.#schemas.has(root) || (await this.#hasStoredSchema(root))) return true;
-    }
-    return false;
-  }
-
-  /** Gives the source's ready indexes to each collection that has no schema. They need a build only if it has records. */
-  async createSchemas(): Promise<void> {
-    for (const [root, value] of this.#schemas) {
-      const schema = schemaOf(root, value);
-      const [key, records] = [keyToBytes(`${root}schema`), keyToBytes(`${root}records/`)];
-      // An id never becomes live again, because a process may be deleting its keys.
-      const ready = schema.indexes.filter(({ state }) => state === 'ready').map((index) => ({ ...index, id: newId() }));
-      const put = (state: Index['state']): RequestOp[] => [
-        op.put(key, JSON.stringify({ ...schema, indexes: ready.map((index) => ({ ...index, state })) })),
-      ];
-      const hasNoRecords = { ...compare.version(records, '=', 0), rangeEnd: endOfPrefix(records) };
-      await this.#send({
-        compare: [compare.version(key, '=', 0)],
-        success: [op.txn({ compare: [hasNoRecords], success: put('ready'), failure: put('building') })],
-      });
-    }
-  }
-
-  #hasStoredSchema(root: string): Promise<boolean> {
-    const isStored =
-      this.#isStored.get(root) ?? readerOf(this.#send)([`${root}schema`]).then(([stored]) => isSchema(stored?.value));
-    this.#isStored.set(root, isStored);
-    return isStored;
-  }
+/** Gives a collection that has no schema the ready indexes of a copied one. They need a build only if it has records. */
+export async function createSchema(send: SendTxn, schemaKey: string, copied: Uint8Array): Promise<void> {
+  const root = rootsOf(schemaKey).at(-1)!;
+  const schema = schemaOf(root, copied);
+  const [key, records] = [keyToBytes(schemaKey), keyToBytes(`${root}records/`)];
+  // An id never becomes live again, because a process may be deleting its keys.
+  const ready = schema.indexes.filter(({ state }) => state === 'ready').map((index) => ({ ...index, id: newId() }));
+  const put = (state: Index['state']): RequestOp[] => [
+    op.put(key, JSON.stringify({ ...schema, indexes: ready.map((index) => ({ ...index, state })) })),
+  ];
+  const hasNoRecords = { ...compare.version(records, '=', 0), rangeEnd: endOfPrefix(records) };
+  await send({
+    compare: [compare.version(key, '=', 0)],
+    success: [op.txn({ compare: [hasNoRecords], success: put('ready'), failure: put('building') })],
+  });
 }
 
 interface Branch extends Required<Pick<Transaction, 'compare'>> {
