@@ -87,6 +87,6 @@ export class CollectionTools extends ClientWorkload {
   #drawUser(actor: Actor): User {
     const { random } = this;
     const [email, team] = [`e${random.below(3 * ids.length)}`, pick(random, ['red', 'blue'])];
-    return { email, handle: null, team, score: random.below(3), stamp: this.newId(actor) };
+    return { email, handle: null, team, score: random.below(3), tags: [], stamp: this.newId(actor) };
   }
 }
