@@ -125,7 +125,7 @@ describe('bulk writes', () => {
     await expect(async () => {
       for (let i = 0; i < 100; i++) await db.kv.put(`filler/${i}`, Buffer.alloc(100_000));
     }).rejects.toMatchObject({ code: 'noSpace' });
-    const users = new Collection<User>(db, 'users', { indexes: ['score'] });
+    const users = new Collection<User>(db, 'users', { indexes: ['score', 'bio'] });
     expect(await users.deleteAll({}, { by: 'score', end: 20 })).toBe(20);
     expect(await users.deleteAll({}, { all: true })).toBe(10);
   });
