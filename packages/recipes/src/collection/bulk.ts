@@ -46,7 +46,7 @@ export function checkSelection(method: string, where: unknown, range: Readonly<R
   for (const [name, value] of Object.entries(range)) {
     if (value === undefined || value === null || value === '')
       throw new TypeError(
-        `${name} of ${method} must have a value, not ${inspect(value)}; omit it to select more records`,
+        `${name} must be a value in ${method}, not ${inspect(value)}; omit it to select more records`,
       );
   }
 }
