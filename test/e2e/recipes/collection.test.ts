@@ -66,6 +66,11 @@ const query = fc.record({
   startsWith: fc.option(fc.oneof(fc.constantFrom('', 'Ann', 'Ann ', '1'), text), { nil: undefined, freq: 2 }),
   reverse: fc.boolean(),
   limit: fc.integer({ min: 1, max: 5 }),
+  /** After the query, its matches are deleted, or get another value of `b`. */
+  bulk: fc.oneof({ arbitrary: fc.constant(undefined), weight: 12 }, fc.constant('delete' as const), {
+    arbitrary: fc.record({ b: nullable }),
+    weight: 3,
+  }),
 });
 
 test.skipIf(!hasSqlite)('every write and query has the result that it has in SQLite', async () => {
@@ -120,7 +125,7 @@ test.skipIf(!hasSqlite)('every write and query has the result that it has in SQL
       const duplicate = { status: 'rejected', reason: expect.any(DuplicateError) };
       expect(actual).toEqual(expected.status === 'rejected' ? duplicate : { status: 'fulfilled' });
     }
-    for (const { shape, like, reverse, limit, ...bounds } of queries) {
+    for (const { shape, like, reverse, limit, bulk, ...bounds } of queries) {
       const [fields, order] = shape;
       const model = changes[like % changes.length]?.[1];
       const modelValue = (field: Field): Scalar =>
@@ -166,6 +171,27 @@ test.skipIf(!hasSqlite)('every write and query has the result that it has in SQL
         for (const page of [scanned, ...maps]) expect([...page]).toEqual(expected.slice(at, at + limit));
         after = scanned.at(-1);
       }
+      if (bulk === undefined) continue;
+      // A bulk write rejects an unset or empty bound.
+      const given = Object.fromEntries(Object.entries(range).filter(([, value]) => value !== undefined));
+      const written =
+        bulk === 'delete'
+          ? rows.deleteAll(strict, { ...given, all: true })
+          : rows.updateAll(strict, (record) => ({ ...record, ...bulk }), given);
+      if (Object.values(given).includes('')) await expect(written).rejects.toThrow('must be a value');
+      else {
+        expect(await written).toBe(ascending.length);
+        const values = conditions.map(([, value]) => toSql(value));
+        if (bulk === 'delete') sqlite.prepare(`DELETE FROM t WHERE ${filter}`).run(...values);
+        else
+          sqlite
+            .prepare(`UPDATE t SET b = ?, json = json_set(json, '$.b', json(?)) WHERE ${filter}`)
+            .run(toSql(bulk.b), JSON.stringify(bulk.b), ...values);
+      }
+      const stored = sqlite.prepare('SELECT id, json FROM t ORDER BY id').all();
+      expect(Array.from(await rows.map(), ([id, record]) => [hex(id), record])).toEqual(
+        stored.map(({ id, json }) => [id, JSON.parse(json)]),
+      );
     }
     expect(await rows.reindex()).toEqual({ added: 0, removed: 0 });
   };
@@ -173,6 +199,26 @@ test.skipIf(!hasSqlite)('every write and query has the result that it has in SQL
 });
 
 describeHandles((handle) => {
+  test('updates, deletes and follows more matches than fit a transaction', async () => {
+    type Task = { code: number; rank: number };
+    const tasks = new Collection<Task>(handle().namespace('bulk/'), 'tasks', { unique: ['code'], indexes: ['rank'] });
+    await tasks.putAll(Array.from({ length: 200 }, (_, i) => [`t${i}`, { code: i, rank: i }]));
+    const results = tasks.follow({}, { by: 'rank', limit: 1 });
+    const untilFirstIs = async (rank: number | undefined): Promise<void> => {
+      while ([...(await results.next()).value!.values()][0]?.rank !== rank);
+    };
+    await untilFirstIs(0);
+    const move = ({ code, rank }: Task): Task => ({ code: code + 1_000, rank: rank + 1_000 });
+    expect(await tasks.updateAll({}, move, { by: 'rank', start: 0 })).toBe(200);
+    await untilFirstIs(1_000);
+    expect(await tasks.deleteAll({}, { by: 'rank', end: 1_150 })).toBe(150);
+    await untilFirstIs(1_150);
+    expect(await tasks.deleteAll({}, { all: true })).toBe(50);
+    await untilFirstIs(undefined);
+    await results.return();
+    expect(await handle().text.count('bulk/')).toBe(1);
+  });
+
   test('builds, queries, expires and drops indexes in a namespace', async () => {
     type User = { email: string; team: string; score: number };
     const db = handle().namespace('tenant/');
