@@ -415,11 +415,11 @@ describe('an index on the elements of an array', () => {
     await posts.ready();
     await plain.put('d', { tags: ['y', 'x'], at: 1 });
     expect([await idsOf(posts.map({ tags: 'x' })), await indexKeyCount(db)]).toEqual([['d', 'a'], 6]);
-    await plain.put('a', { tags: ['y', 'z'], at: 0 });
+    await plain.put('a', { tags: ['y', 'z'], at: 2 });
     await plain.delete('d');
     const found = await Promise.all(['x', 'y', 'z', null].map((tags) => idsOf(posts.map({ tags }))));
     expect([found, await indexKeyCount(db)]).toEqual([[[], ['a'], ['a'], ['b', 'c']], 4]);
-    await db.json.put('collection/users/records/a', { tags: ['y', 'new'], at: 0 });
+    await db.json.put('collection/users/records/a', { tags: ['y', 'new'], at: 2 });
     expect([await posts.find({ tags: 'z' }), await posts.reindex()]).toEqual([undefined, { added: 1, removed: 1 }]);
     expect(await idsOf(posts.map({ tags: 'new' }))).toEqual(['a']);
   });
