@@ -17,6 +17,7 @@ import { compare, op } from '../kv/txn.ts';
 import { scopedCondition } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
 import { keyId, Turn } from './key-turns.ts';
+import type { RevivedKeys } from './revived-keys.ts';
 import { type Contender, Session } from './session.ts';
 import { StrayKeys } from './stray-keys.ts';
 
@@ -69,6 +70,7 @@ export class Queue {
   #position: QueuePosition | undefined;
   /** Undefined for a contender whose lease this process does not renew. */
   readonly #strays: StrayKeys | undefined;
+  readonly #revived: RevivedKeys | undefined;
   /** Number of `enqueue` calls in progress. */
   #enqueuing = 0;
   /** The value of the latest `enqueue`. */
@@ -79,6 +81,7 @@ export class Queue {
       throw new TypeError('a lock or an election needs a session: Session.open(client)');
     this.#session = session;
     this.#strays = session instanceof Session ? StrayKeys.of(session) : undefined;
+    this.#revived = session instanceof Session ? session.revivedKeys : undefined;
     this.#prefix = Buffer.concat([toBuffer(name), Buffer.from('/')]);
     // Format the id as Go prints an int64 in hex, possibly negative, to match the keys of etcd's
     // clients.
@@ -101,7 +104,7 @@ export class Queue {
     return Turn.resume(this.#session, this.key, revision);
   }
 
-  /** Enqueues the session, or finds its existing position. */
+  /** Enqueues the session, or finds its existing position. It replaces a released one that a recovery has revived. */
   async enqueue(value: Bytes, limits: CallOptions): Promise<Enqueued> {
     const { key } = this;
     this.#position = undefined;
@@ -114,6 +117,11 @@ export class Queue {
       const released = this.#strays?.unfinishedRelease(this.#id);
       if (released !== undefined) await this.release({ key, revision: released }, limits);
       response = await this.#put(this.#value, limits);
+      const found = response.responses[0]?.responseRange?.kvs[0];
+      if (found !== undefined && this.#revived?.has(found) === true) {
+        await this.release({ key, revision: found.createRevision }, limits);
+        response = await this.#put(this.#value, limits);
+      }
     } finally {
       this.#enqueuing--;
     }
@@ -135,7 +143,7 @@ export class Queue {
    * Releases a position if it still exists. It never deletes a later one, so it is safe to retry.
    */
   async release(position: QueuePosition, call: CallOptions): Promise<ResponseHeader> {
-    const finish = this.#strays?.startRelease(keyId(this.#session.space, position.key), position.revision);
+    const finish = this.#startRelease(position);
     const { header } = await this.#session.space.kv.txn(
       { compare: [isHeld(position)], success: [op.delete(position.key)] },
       { ...call, retry: 'always' },
@@ -152,7 +160,7 @@ export class Queue {
   async handOver(position: QueuePosition, turn: Turn | undefined, limits: Limits): Promise<ResponseHeader> {
     const { space } = this.#session;
     // An aborted signal prevents the request, and the next caller must still not adopt the position.
-    this.#strays?.startRelease(keyId(space, position.key), position.revision);
+    this.#startRelease(position);
     turn?.end();
     try {
       return await within(space, limits, (signal) => this.release(position, { signal }));
@@ -181,6 +189,11 @@ export class Queue {
 
   get #id(): string {
     return keyId(this.#session.space, this.key);
+  }
+
+  #startRelease({ key, revision }: QueuePosition): (() => void) | undefined {
+    this.#revived?.recordRelease(key, revision);
+    return this.#strays?.startRelease(keyId(this.#session.space, key), revision);
   }
 
   /** Creates the key unless it exists. This is idempotent, so it is retried after any outage. */

@@ -7,6 +7,7 @@ import { newLeaseId, programName } from '../common/system.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import type { KeepAlive } from '../leases/keep-alive.ts';
 import type { Space } from '../space/space.ts';
+import { RevivedKeys } from './revived-keys.ts';
 
 /** Options of {@link Session.open}. The timeout and signal apply only to opening the session. */
 export interface SessionOptions extends Limits {
@@ -78,12 +79,15 @@ export class Session implements Contender {
    * process 4711`.
    */
   readonly owner: string = programName();
+  /** @internal */
+  readonly revivedKeys: RevivedKeys;
   readonly #keepAlive: KeepAlive;
   readonly #done = new AbortController();
 
-  private constructor(space: Space, lease: bigint, keepAlive: KeepAlive) {
+  private constructor(space: Space, lease: bigint, keepAlive: KeepAlive, ttlMs: number) {
     this.space = space;
     this.lease = lease;
+    this.revivedKeys = new RevivedKeys(this, ttlMs);
     this.#keepAlive = keepAlive;
     const { lost } = keepAlive;
     if (lost.aborted) this.#done.abort(lost.reason);
@@ -101,7 +105,9 @@ export class Session implements Contender {
     warnOfMilliseconds('a session', ttl);
     const known = lease === undefined ? await grantLease(space, ttl, call) : await renewLease(space, lease, call);
     const keepAlive = space.lease.keepAlive(known.id, { validUntilMs: known.validUntilMs });
-    return new Session(space, known.id, keepAlive);
+    // A slow response has used up part of the TTL, which is at least a second.
+    const ttlMs = Math.max(known.validUntilMs - space.clock.nowMs(), 1_000);
+    return new Session(space, known.id, keepAlive, ttlMs);
   }
 
   /**

@@ -5,7 +5,9 @@
  * tracks the keys that a delayed release may still delete, and completes those releases.
  */
 import { type Clock, sleep } from '@quorate/base';
+import type { KeyValue } from '@quorate/proto';
 import { compare, op } from '../kv/txn.ts';
+import type { Space } from '../space/space.ts';
 import { keyId } from './key-turns.ts';
 import type { Contender } from './session.ts';
 
@@ -90,6 +92,15 @@ export class StrayKeys {
     void this.#sweep(session, key, suspect).finally(() => this.#suspects.delete(id));
   }
 
+  /** Deletes this version of a key, unless the key has a user. */
+  async deleteIfUnused({ space, done }: Contender, { key, modRevision }: KeyValue): Promise<void> {
+    if (this.#isUsed(space, key)) return;
+    const txn = { compare: [compare.modRevision(key, '=', modRevision)], success: [op.delete(key)] };
+    this.#unsettledDeletes++;
+    await space.kv.txn(txn, { timeoutMs, signal: done });
+    this.#unsettledDeletes--;
+  }
+
   async #sweep(session: Contender, key: Buffer, suspect: Suspect): Promise<void> {
     const { space, done } = session;
     for (let ageMs = 0; ageMs < delayMaxMs; ageMs = space.clock.nowMs() - suspect.sinceMs) {
@@ -113,14 +124,14 @@ export class StrayKeys {
     finish();
   }
 
-  async #deleteIfStray({ space, done }: Contender, key: Buffer, { values }: Suspect): Promise<void> {
-    const isUsed = (): boolean => this.#users.has(keyId(space, key));
-    if (isUsed()) return;
-    const call = { timeoutMs, signal: done };
-    const [kv] = (await space.kv.get(key, {}, call)).kvs;
-    if (kv === undefined || isUsed() || !values.some((value) => value.equals(kv.value))) return;
-    this.#unsettledDeletes++;
-    await space.kv.txn({ compare: [compare.modRevision(key, '=', kv.modRevision)], success: [op.delete(key)] }, call);
-    this.#unsettledDeletes--;
+  async #deleteIfStray(session: Contender, key: Buffer, { values }: Suspect): Promise<void> {
+    const { space, done } = session;
+    if (this.#isUsed(space, key)) return;
+    const [kv] = (await space.kv.get(key, {}, { timeoutMs, signal: done })).kvs;
+    if (kv !== undefined && values.some((value) => value.equals(kv.value))) await this.deleteIfUnused(session, kv);
+  }
+
+  #isUsed(space: Space, key: Buffer): boolean {
+    return this.#users.has(keyId(space, key));
   }
 }
