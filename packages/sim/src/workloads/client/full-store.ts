@@ -1,15 +1,19 @@
 /**
  * A job queue in a store that runs out of space. Workers keep completing jobs, each one once, and
- * the queue returns to normal when there is space again.
+ * the queue returns to normal when there is space again. The store is then replaced by one with a
+ * tiny quota, in which a handle's writes wait for space, and must keep their order.
  */
 import { sleep } from '@quorate/base';
 import { KvError } from '@quorate/client';
 import { Queue } from '@quorate/recipes/queue';
-import { jitter } from '../../apps/message-faults.ts';
+import { jitter, type MessageFaults, noMessageFaults } from '../../apps/message-faults.ts';
 import { type AppContext, SimApp } from '../../apps/sim-app.ts';
 import { chance, logUniform, pick } from '../../cluster/random.ts';
 import { BaseWorkload } from '../base-workload.ts';
 import { PrivateCluster } from './private-cluster.ts';
+
+/** The smallest store has 12 KiB. */
+const tinyQuota = { quotaBackendBytes: 40_000, compactOnNoSpace: true, disarmNoSpace: true };
 
 export class FullStore extends BaseWorkload {
   readonly #store = new PrivateCluster(this.context.cluster, this.context.random, 'small');
@@ -25,15 +29,15 @@ export class FullStore extends BaseWorkload {
     return this.#isDone ? undefined : 'client-full-store: its jobs to complete';
   }
 
-  #spawn(name: string, main: (app: AppContext) => Promise<void>): void {
+  #spawn(name: string, main: (app: AppContext) => Promise<void>, faults: MessageFaults = jitter): void {
     const app = new SimApp(this.#store, { name, main });
-    app.messageFaults = jitter;
+    app.messageFaults = faults;
     app.start();
     this.#apps.push(app);
   }
 
   async #run({ db, clock }: AppContext): Promise<void> {
-    const { random, scheduler, trace } = this.context;
+    const { cluster, random, trace } = this.context;
     const queue = new Queue<number>(db, 'q');
     const startWorkers = (): void => {
       for (const name of ['drainer1', 'drainer2']) this.#spawn(name, async (app) => this.#work(app));
@@ -53,10 +57,35 @@ export class FullStore extends BaseWorkload {
     await this.#store.setFull(false);
     await this.#add(queue, 2);
     await this.#drained();
-    scheduler.after(0, () => {
-      for (const app of this.#apps) app.crash();
+    this.#afterApps(() => {
+      const startWriter = (): void => this.#spawn('writer', (app) => this.#checkWriteOrder(app), noMessageFaults);
+      cluster.spawn(this.#store.replace(0, 0, tinyQuota).then(startWriter));
+    });
+  }
+
+  /** Fills the quota with history several times, so that some puts wait for a compaction. */
+  async #checkWriteOrder({ db }: AppContext): Promise<void> {
+    const { random, scheduler } = this.context;
+    // A retry is a new write, whose order is not guaranteed.
+    const once = { retry: 'never' } as const;
+    for (let round = 0; round < 20; round++) {
+      const put = db.kv.put('ordered', Buffer.alloc(pick(random, [500, 4_000, 12_000])), {}, once);
+      const results = await Promise.allSettled([put, db.kv.delete('ordered', {}, once)]);
+      if (results.some(({ status }) => status === 'rejected')) continue;
+      const { count } = await db.kv.get('ordered', { countOnly: true });
+      if (count > 0) scheduler.report('client-full-store: a key exists after a put and a later delete');
+    }
+    this.#afterApps(() => {
       this.#store.stop();
       this.#isDone = true;
+    });
+  }
+
+  /** Crashes all applications, including the caller's, and then runs `next`. */
+  #afterApps(next: () => void): void {
+    this.context.scheduler.after(0, () => {
+      for (const app of this.#apps.splice(0)) app.crash();
+      next();
     });
   }
 

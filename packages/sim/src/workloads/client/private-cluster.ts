@@ -63,9 +63,9 @@ export class PrivateCluster implements AppNetwork {
 
   /**
    * Replaces the cluster with one that has its first `keptCount` writes, and gets `addedCount` new
-   * ones before clients can reach it.
+   * ones before clients can reach it. `changes` override the configuration of its member.
    */
-  async replace(keptCount: number, addedCount: number): Promise<void> {
+  async replace(keptCount: number, addedCount: number, changes: Partial<MemberConfig> = {}): Promise<void> {
     const { scheduler, random } = this;
     const { trace } = this.#cluster;
     const name = this.#name;
@@ -74,6 +74,7 @@ export class PrivateCluster implements AppNetwork {
       advertiseClientUrls: this.endpoints(),
       autoCompaction: undefined,
       disarmNoSpace: false,
+      ...changes,
     };
     const initialVoters = [...initialMemberIds(config).values()];
     const network = new SimNetwork(scheduler, random, trace, { initialVoters, preVote: config.preVote });

@@ -3,7 +3,7 @@
  * misbehave at its interface, and requires the listed checks to report it.
  */
 import * as backup from '@quorate/backup';
-import { type HeldLock, Lease, Mutex, RpcError, Session, StatusCode, ValueSpace } from '@quorate/client';
+import { type HeldLock, Kv, Lease, Mutex, RpcError, Session, StatusCode, ValueSpace } from '@quorate/client';
 import { services } from '@quorate/proto';
 import { Cache } from '@quorate/recipes/cache';
 import {
@@ -250,6 +250,13 @@ const saboteurs = {
     return response;
   }),
   'an ignored quota': () => void vi.spyOn(PrivateCluster.prototype, 'setFull').mockResolvedValue(),
+  'late puts': () => {
+    const { put } = Kv.prototype;
+    vi.spyOn(Kv.prototype, 'put').mockImplementation(async function (this: Kv, ...args) {
+      await this.get(args[0]);
+      return put.apply(this, args);
+    });
+  },
 } satisfies Record<string, Saboteur>;
 
 afterEach(() => vi.restoreAllMocks());
@@ -316,6 +323,7 @@ test.for<(typeof cases)[number]>([
   ['client-restores', 'a stuck recorder', 'the newest series does not restore'],
   ['client-restores', 'no events', 'a watch to follow the replaced cluster'],
   ['client-restores', 'wrong events', 'a map to have the keys'],
+  ['client-full-store', 'late puts', 'a key exists after a put and a later delete'],
   ['client-full-store', 'stuck handlers', 'job 0 to run'],
   ['client-full-store', 'unfinished jobs', 'to be deleted'],
 ])('%s eventually reports %s', async ([name, saboteur, ...expected]) => {
