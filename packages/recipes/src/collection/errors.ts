@@ -1,6 +1,6 @@
 /** The errors of a collection. */
 import { brand } from '@quorate/base';
-import { pathOf } from './format.ts';
+import { type Problem, pathOf } from './format.ts';
 
 /** Two records would have, or already have, the same values in a unique index. */
 export class DuplicateError extends Error {
@@ -50,11 +50,6 @@ export class IndexUnavailableError extends Error {
     this.fields = fields;
   }
 }
-
-/** Why a record cannot be in an index. A failed build stores it. */
-export type Problem =
-  | { readonly kind: 'duplicate'; readonly ids: readonly [owner: string, other: string] }
-  | { readonly kind: 'invalid'; readonly id: string; readonly reason: string };
 
 export function errorOf(collection: string, fields: readonly string[], problem: Problem, advice = ''): Error {
   if (problem.kind === 'duplicate') return new DuplicateError(collection, fields, problem.ids, advice);
