@@ -1,3 +1,4 @@
+import { KeyValue } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { Election } from './election.ts';
@@ -95,4 +96,18 @@ test('adds no request to a lock and an unlock, and lists the keys once per TTL',
   for (let i = 0; i < 2; i++) await lockOnce(session, 'lock');
   await clock.run(1.5 * ttlMs);
   expect(calls).toEqual(['Txn', 'Txn', 'Txn', 'Txn', 'LeaseTimeToLive']);
+});
+
+test('makes room for new releases within a TTL, however many names it has released', async () => {
+  const { clock, session } = await setup();
+  const { revivedKeys } = session;
+  for (let i = 0; i < 70_000; i++) {
+    revivedKeys.recordRelease(Buffer.from(`name${i}`), 1);
+    if (i % 1_000 === 0) await clock.run(1);
+  }
+  revivedKeys.recordRelease(Buffer.from('last'), 2);
+
+  const has = (key: string, createRevision: number): boolean =>
+    revivedKeys.has(KeyValue.create({ key: Buffer.from(key), createRevision }));
+  expect([has('name0', 1), has('name0', 2), has('last', 2)]).toEqual([true, false, true]);
 });
