@@ -1,7 +1,7 @@
 /** Commits the writes of kvctl and of a restore together with their plans, which keep the indexes of collections right. */
 import { keyFromBytes, keyToBytes } from '@quorate/base';
-import { compare, op, type RequestOp, type Transaction, type TxnResponse } from '@quorate/client';
-import { endOfPrefix } from '@quorate/client/internal';
+import { compare, KvError, op, type RequestOp, type Transaction, type TxnResponse } from '@quorate/client';
+import { endOfPrefix, isDenied, isLeaseNotFound, isTooLarge, keyOf } from '@quorate/client/internal';
 import { newId } from './catalog.ts';
 import { DuplicateError } from './errors.ts';
 import type { Index } from './format.ts';
@@ -14,6 +14,10 @@ export type SendTxn<Outcome extends TxnOutcome = TxnOutcome> = (txn: Transaction
 
 /** Each conflict means that another client has written one of the same records, or the schema. */
 const attemptsMax = 100;
+
+/** Limits the memory of {@link DeferredPuts}. Each put counts with its key, its value and the objects that hold them. */
+const deferredBytesMax = 128 * 2 ** 20;
+const deferredOverheadBytes = 1_024;
 
 /** Returns false if the operations can be sent as they are, whatever the store holds. */
 export function mayAffectIndexes(ops: readonly RequestOp[]): boolean {
@@ -74,6 +78,77 @@ export async function createSchema(send: SendTxn, schemaKey: string, copied: Uin
   });
 }
 
+/** Whether the comparisons of a deferred put held, or why it was not written. */
+export type DeferredOutcome = boolean | Error;
+
+interface DeferredPut<Source> {
+  readonly key: string;
+  readonly txn: Transaction;
+  readonly source: Source;
+}
+
+/**
+ * Holds the puts of a copy that were rejected as duplicates, because a later put may still free their values.
+ * Each is committed after the put of the record that owns its values, or with it if they exchange values.
+ */
+export class DeferredPuts<Source> {
+  readonly #puts = new Map<string, DeferredPut<Source>>();
+  #sizeBytes = 0;
+
+  /** Takes a transaction with one put. Returns false if `error` is final, which a duplicate is once the limit is reached. */
+  add(error: unknown, txn: Transaction, source: Source): boolean {
+    if (!(error instanceof DuplicateError) || this.#sizeBytes > deferredBytesMax) return false;
+    const put = txn.success![0]!.requestPut!;
+    const key = keyFromBytes(put.key);
+    this.#sizeBytes += put.key.length + put.value.length + deferredOverheadBytes;
+    this.#puts.set(key, { key, txn, source });
+    return true;
+  }
+
+  /** Yields the outcome of each put. Call it after all other writes of the copy. */
+  async *commit(send: SendTxn): AsyncGenerator<[Source, DeferredOutcome]> {
+    for (const first of this.#puts.values()) {
+      // Each group waits for the next one. A round adds a put to the stack, merges groups, or removes one.
+      const stack = [[first]];
+      const stacked = new Set([first]);
+      for (let group = stack.at(-1); group !== undefined; group = stack.at(-1)) {
+        const outcome = await commitTogether(send, group);
+        const owner = outcome instanceof DuplicateError ? this.#putOfOwner(group, outcome) : undefined;
+        if (owner === undefined || group.includes(owner)) {
+          for (const { key, source } of stack.pop()!) {
+            this.#puts.delete(key);
+            yield [source, outcome];
+          }
+        } else if (stacked.has(owner)) {
+          stack.push(stack.splice(stack.findLastIndex((one) => one.includes(owner))).flat());
+        } else {
+          stacked.add(owner);
+          stack.push([owner]);
+        }
+      }
+    }
+  }
+
+  #putOfOwner(group: readonly DeferredPut<Source>[], { ids }: DuplicateError): DeferredPut<Source> | undefined {
+    const { key } = group[0]!;
+    const root = rootsOf(key).find((one) => group.some((put) => put.key === `${one}records/${keyOf(ids[1])}`));
+    return root === undefined ? undefined : this.#puts.get(`${root}records/${keyOf(ids[0])}`);
+  }
+}
+
+async function commitTogether(send: SendTxn, puts: readonly DeferredPut<unknown>[]): Promise<DeferredOutcome> {
+  const compare = puts.flatMap(({ txn }) => txn.compare ?? []);
+  try {
+    return (await commitWithEntries(send, { compare, success: puts.flatMap(({ txn }) => txn.success!) })).succeeded;
+  } catch (error) {
+    if (error instanceof DuplicateError || error instanceof TypeError || isLeaseNotFound(error)) return error as Error;
+    const hasTooManyOps = error instanceof KvError && error.code === 'tooManyOps';
+    if (puts.length === 1 || !(hasTooManyOps || isTooLarge(error))) throw error;
+    const problem = `${puts.length} records exchange unique values, and do not fit in one transaction`;
+    return new TypeError(`${problem}; delete one of them, such as ${JSON.stringify(`${keyToBytes(puts[0]!.key)}`)}`);
+  }
+}
+
 interface Branch extends Required<Pick<Transaction, 'compare'>> {
   readonly ops: readonly RequestOp[];
   readonly rejection?: Error;
@@ -96,7 +171,17 @@ async function planBranch(read: ReadKeys, ops: readonly RequestOp[]): Promise<Br
 
 function readerOf(send: SendTxn): ReadKeys {
   return async (keys) => {
-    const { responses } = await send({ success: keys.map((key) => op.get(keyToBytes(key))) });
+    const { responses } = await send({ success: keys.map((key) => op.get(keyToBytes(key))) }).catch(
+      (cause: unknown) => {
+        if (!isDenied(cause)) throw cause;
+        const root = JSON.stringify(`${keyToBytes(rootsOf(keys[0]!).at(-1)!)}`);
+        const advice = `grant readwrite on the prefix ${root}`;
+        throw new TypeError(
+          `permission denied: cannot check whether this write changes a collection's indexes; ${advice}`,
+          { cause },
+        );
+      },
+    );
     return responses.map(({ responseRange }) => responseRange!.kvs[0]);
   };
 }
