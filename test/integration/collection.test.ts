@@ -213,6 +213,8 @@ describe('update', () => {
     ['changed in place', [{ n: 1 }, { n: 2 }], [{ n: 1 }, { n: 5 }], [0, 1]],
     ['shifted', [{ n: 1 }, { n: 2 }], [{ n: 2 }, { n: 3 }], [1, undefined]],
     ['equal', [{ n: 1 }, { n: 1 }], [{ n: 1 }, { n: 1 }, { n: 1 }], [0, 1, undefined]],
+    ['the first of two equal ones changed', [{ n: 1 }, { n: 1 }], [{ n: 2 }, { n: 1 }], [0, 1]],
+    ['equal and shifted', [{ n: 0 }, { n: 1 }, { n: 1 }], [{ n: 1 }, { n: 1 }, { n: 2 }], [1, 2, undefined]],
     ['moved and changed', [{ id: 'a' }, { id: 'b' }], [{ id: 'b', n: 1 }], [1]],
     ['replaced', [{ id: 'a' }], [{ id: 'b' }], [undefined]],
   ])('keeps hidden fields with their elements of an array: %s', async (_, before, after, origins) => {
@@ -222,6 +224,23 @@ describe('update', () => {
     await newer.put('1', { items: before.map((item, hidden) => ({ ...item, hidden })) });
     await new Collection(db, 'c', { parse }).update('1', () => ({ items: after }));
     expect(await newer.get('1')).toEqual({ items: after.map((item, i) => ({ ...item, hidden: origins[i] })) });
+  });
+
+  type Item = { id?: number | string; n: number };
+  const sorted = (items: Item[]): Item[] => items.sort((a, b) => a.n - b.n);
+  test.each<[string, (items: Item[]) => Item[], number[]]>([
+    ['sorts them', sorted, [1, 2, 0]],
+    ['sorts them and hides their ids', (items) => sorted(items).map(({ n }) => ({ n })), [1, 2, 0]],
+    ['filters them', (items) => items.filter(({ n }) => n !== 1), [0, 2]],
+    ['converts their ids', (items) => items.map(({ id, n }) => ({ id: String(id), n })), [0, 1, 2]],
+  ])('keeps hidden fields with their elements if parse %s', async (_, transform, origins) => {
+    const { db } = await setUp();
+    const parse = ({ items }: { items: Item[] }) => ({ items: transform(items.map(({ id, n }) => ({ id: id!, n }))) });
+    const newer = new Collection(db, 'c');
+    const items = [3, 1, 2].map((n, at) => ({ id: at, n, hidden: at }));
+    await newer.put('1', { items });
+    await new Collection(db, 'c', { parse }).update('1', (record) => record!);
+    expect(await newer.get('1')).toMatchObject({ items: origins.map((at) => ({ n: items[at]!.n, hidden: at })) });
   });
 
   test('names dropIndex if an index that the writer does not declare rejects it', async () => {
@@ -325,6 +344,7 @@ describe('queries', () => {
     expect(await idsOf(all.map({ team }, { by: 'email' }))).toEqual(['c', 'a', 'b']);
     expect((await all.find({ email: 'z' }))?.[0]).toBe('b');
     await expect(all.find({ email: missing })).rejects.toThrow('different orders');
+    await expect(all.find({ email: null as never })).rejects.toThrow('email is null in a query');
   });
 
   test('reject a hand-built after that has lost a field or a type', async () => {
