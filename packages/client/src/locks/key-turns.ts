@@ -11,7 +11,7 @@ import { acceptSignal } from '../common/check-options.ts';
 import { Semaphore } from '../common/semaphore.ts';
 import { scopeOfSpace } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
-import type { Contender } from './session.ts';
+import type { Contender } from './contender.ts';
 
 /** The callers of one key. It is in the table while one of them has the turn or waits for it. */
 interface Callers {

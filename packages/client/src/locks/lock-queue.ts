@@ -16,9 +16,10 @@ import type { GetOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
 import { scopedCondition } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
+import type { Contender } from './contender.ts';
 import { keyId, Turn } from './key-turns.ts';
 import type { RevivedKeys } from './revived-keys.ts';
-import { type Contender, Session } from './session.ts';
+import { Session } from './session.ts';
 import { StrayKeys } from './stray-keys.ts';
 
 /** A position in the queue of a lock or an election: a key and its create revision. */

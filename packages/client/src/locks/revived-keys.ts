@@ -13,7 +13,7 @@
 import { type Key, keyFromBytes, keyToBytes, sleep, unreferenced } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import { TxnBatcher } from '../space/txn-batcher.ts';
-import type { Contender } from './session.ts';
+import type { Contender } from './contender.ts';
 import { StrayKeys } from './stray-keys.ts';
 
 const timeoutMs = 5_000;

@@ -7,6 +7,7 @@ import { newLeaseId, programName } from '../common/system.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import type { KeepAlive } from '../leases/keep-alive.ts';
 import type { Space } from '../space/space.ts';
+import type { Contender } from './contender.ts';
 import { RevivedKeys } from './revived-keys.ts';
 
 /** Options of {@link Session.open}. The timeout and signal apply only to opening the session. */
@@ -15,26 +16,6 @@ export interface SessionOptions extends Limits {
   readonly ttl?: number;
   /** An existing lease to use instead of granting a new one. */
   readonly lease?: bigint;
-}
-
-/**
- * The owner of locks and candidacies: a {@link Session}, or a member acting for a remote client.
- */
-export interface Contender {
-  /** The client or namespace that stores its keys. */
-  readonly space: Space;
-  /** The lease to which its keys are attached. */
-  readonly lease: bigint;
-  /** Human-readable owner, stored as the value of its locks. Default: none. */
-  readonly owner?: string;
-  /** Aborted when it must stop using its locks and stop waiting for others. */
-  readonly done: AbortSignal;
-  /** False if the lease may have expired. */
-  readonly isAlive: boolean;
-  /**
-   * Waits behind ordinary keys under a lock's name instead of failing, as etcd's Lock service does.
-   */
-  readonly waitsForAnyKey?: boolean;
 }
 
 /**

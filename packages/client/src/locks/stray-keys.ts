@@ -8,8 +8,8 @@ import { type Clock, sleep } from '@quorate/base';
 import type { KeyValue } from '@quorate/proto';
 import { compare, op } from '../kv/txn.ts';
 import type { Space } from '../space/space.ts';
+import type { Contender } from './contender.ts';
 import { keyId } from './key-turns.ts';
-import type { Contender } from './session.ts';
 
 /** TCP gives up on a segment after about this long. */
 const delayMaxMs = 15 * 60_000;

@@ -1,0 +1,22 @@
+/** What a lock or an election needs from the lease that owns its key. */
+import type { Space } from '../space/space.ts';
+
+/**
+ * The owner of locks and candidacies: a {@link Session}, or a member acting for a remote client.
+ */
+export interface Contender {
+  /** The client or namespace that stores its keys. */
+  readonly space: Space;
+  /** The lease to which its keys are attached. */
+  readonly lease: bigint;
+  /** Human-readable owner, stored as the value of its locks. Default: none. */
+  readonly owner?: string;
+  /** Aborted when it must stop using its locks and stop waiting for others. */
+  readonly done: AbortSignal;
+  /** False if the lease may have expired. */
+  readonly isAlive: boolean;
+  /**
+   * Waits behind ordinary keys under a lock's name instead of failing, as etcd's Lock service does.
+   */
+  readonly waitsForAnyKey?: boolean;
+}
