@@ -76,7 +76,7 @@ describe('builds', () => {
     });
     expect([await Promise.all(requests), indexed]).toEqual([Array(5).fill(600), Array(5).fill(600)]);
     const [first, second] = new Set(checkpoints);
-    expect(checkpoints).toEqual([first, first, second, second]);
+    expect(checkpoints).toEqual([first, first, first, second, second, second]);
   });
 
   test('send no batch while another process advances the checkpoint', async () => {
@@ -105,7 +105,7 @@ describe('a full store', () => {
   test('accepts writes again once an index is dropped', async () => {
     const db = await open({ inMemory: true, tuning: { quotaBackendBytes: 4 * 2 ** 20 } });
     onTestFinished(() => db.close());
-    const docs = new Collection(db, 'docs', declared);
+    const docs = new Collection(db, 'docs', { indexes: ['n', 'text'] });
     const records = Array.from({ length: 400 }, (_, n) => [idOf(n), { n, text: 'x'.repeat(8_000) }] as const);
     const fill = async () => {
       for (let at = 0; at < records.length; at += 4) await docs.putAll(records.slice(at, at + 4));
@@ -116,24 +116,46 @@ describe('a full store', () => {
     expect(await db.text.count('collection/docs/index/')).toBe(await docs.count());
   });
 
-  test.each(['building', 'ready'])('drops a %s index, and builds the others again', async (state) => {
+  /** Returns a collection with indexes on `n` and `text`, in a store that is full until the latter has no keys. */
+  async function setUpFull(options: { unique?: string[]; indexes: string[] }, state: string) {
     const { db, plain } = await setUp(3);
-    await new Collection(db, 'docs', declared).ready();
-    const schemaOf = async () => (await db.json.get<{ indexes: { fields: string[] }[] }>('collection/docs/schema'))!;
-    const indexes = (await schemaOf()).indexes.map((one) => (one.fields[0] === 'text' ? { ...one, state } : one));
+    await new Collection(db, 'docs', options).ready();
+    const indexesOf = async () =>
+      (await db.json.get<{ indexes: { id: string; fields: string[] }[] }>('collection/docs/schema'))!.indexes;
+    const indexes = (await indexesOf()).map((one) => (one.fields[0] === 'text' ? { ...one, state } : one));
     await db.json.put('collection/docs/schema', { version: 1, indexes });
     let isFull = true;
     beforePuts(db, async () => {
-      isFull &&= (await db.text.count('collection/docs/index/')) > 0;
+      isFull &&= (await db.text.count('collection/docs/index/')) > 3;
       if (isFull) throw new KvError('noSpace');
     });
+    return { db, plain, indexesOf, other: indexes.find(({ fields }) => fields[0] === 'n')! };
+  }
+
+  test('drops a building index, and leaves the others alone', async () => {
+    const { db, plain, indexesOf, other } = await setUpFull(declared, 'building');
     expect(await plain.dropIndex('text')).toBe(true);
-    expect((await schemaOf()).indexes).toMatchObject([
+    expect(await indexesOf()).toMatchObject([other, { fields: ['text'], state: 'dropped' }]);
+    expect(await db.text.count('collection/docs/index/')).toBe(3);
+    await expect(plain.put('twin', { n: 0 })).rejects.toMatchObject({ code: 'duplicate' });
+  });
+
+  test('drops a ready index, and builds the others again', async () => {
+    const { db, plain, indexesOf } = await setUpFull({ indexes: ['n', 'text'] }, 'ready');
+    expect(await plain.dropIndex('text')).toBe(true);
+    expect(await indexesOf()).toMatchObject([
       { fields: ['text'], state: 'dropped' },
       { fields: ['n'], state: 'ready' },
     ]);
     expect(await db.text.count('collection/docs/index/')).toBe(3);
-    await expect(plain.put('twin', { n: 0 })).rejects.toMatchObject({ code: 'duplicate' });
+  });
+
+  test('rejects the drop of a ready index that would suspend a unique one', async () => {
+    const { db, plain } = await setUpFull(declared, 'ready');
+    const before = await db.text.map('collection/');
+    const cause = { message: expect.stringContaining('has another unique index') };
+    await expect(plain.dropIndex('text')).rejects.toMatchObject({ code: 'noSpace', cause });
+    expect(await db.text.map('collection/')).toEqual(before);
   });
 
   test('serves the deletes and queries of a process that declares a new index', async () => {
@@ -162,7 +184,29 @@ describe('a full store', () => {
       isFull = false;
     });
     expect(await new Collection(db, 'docs', { indexes: ['owner'] }).count({ owner: 'ada' })).toBe(3);
-    expect(schemaPutCount).toBe(4);
+    expect(schemaPutCount).toBe(3);
+  });
+
+  test('lets no builder skip a record whose entry an interrupted drop has deleted', async () => {
+    const { db, plain } = await setUp(3);
+    let [isFull, hasDropped] = [false, false];
+    beforePuts(db, async (keys) => {
+      if (isFull) throw new KvError('noSpace');
+      if (hasDropped || checkpointIn(keys) === undefined || !isBatch()) return;
+      // The builder has read the records of its first batch, and leaves a changed one to its writer.
+      hasDropped = true;
+      await plain.put('0001', { owner: 'ada' });
+      isFull = true;
+      const abort = new AbortController();
+      const dropping = plain.dropIndex('owner', { signal: abort.signal });
+      await vi.waitFor(async () => expect(await db.text.count('collection/docs/index/')).toBe(0), 10_000);
+      abort.abort(new Error('killed'));
+      await expect(dropping).rejects.toThrow('killed');
+      isFull = false;
+    });
+    const isBatch = () => vi.mocked(db.kv.txn).mock.lastCall![0].success!.length > 1;
+    expect(await new Collection(db, 'docs', { indexes: ['owner'] }).count({ owner: 'ada' })).toBe(3);
+    expect(hasDropped).toBe(true);
   });
 });
 

@@ -53,8 +53,16 @@ export const collections: readonly Bug[] = [
     to: '',
   },
   {
+    id: 'build-survives-its-reset',
+    test: 'test/integration/collection-pressure.test.ts',
+    fault: 'A drop in a full store keeps the checkpoint, so a builder marks an index without entries as ready.',
+    file: 'packages/recipes/src/collection/catalog.ts',
+    from: '[op.delete(key, { end }), op.delete(keys.checkpoint(index))]',
+    to: '[op.delete(key, { end })]',
+  },
+  {
     id: 'drop-restores-swept-indexes',
-    violates: 'safety',
+    test: 'test/integration/collection-pressure.test.ts',
     fault: 'A drop in a full store restores the other indexes as they were, so they are ready without their entries.',
     file: 'packages/recipes/src/collection/catalog.ts',
     from: "(isLive(index) ? { ...index, id: newId(), state: 'building' } : index)",

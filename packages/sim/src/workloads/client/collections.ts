@@ -77,7 +77,7 @@ export class Collections extends ClientWorkload {
   readonly #overlapped = this.sometimes('a record changes during a build', 15);
   readonly #failed = this.sometimes('duplicates fail a build', 2);
   readonly #droppedEarly = this.sometimes('an index is dropped during its build', 2);
-  readonly #droppedWhenFull = this.sometimes('a drop in a full store deletes the schema', 5);
+  readonly #droppedWhenFull = this.sometimes('a drop finds the store full', 5);
   readonly #rejected = this.sometimes('a write is rejected as a duplicate', 15);
   readonly #rechecked = this.sometimes('a bulk write skips a record that no longer matches', 2);
   readonly #followed = this.sometimes('a live query yields a changed result', 20);
@@ -149,8 +149,17 @@ export class Collections extends ClientWorkload {
     const fields = pick(this.random, newIndexes);
     const index = indexOn(this.#state, fields);
     this.disturb(actor);
+    this.#droppedWhenFull(this.callFaults.isFull);
+    const statesSince = this.#observe();
     // A duplicate can fail the new build of another index.
-    await this.#explained(async () => void (await this.#despiteFullStore(users.dropIndex(fields, this.limits(actor)))));
+    await this.#explained(async () => {
+      await users.dropIndex(fields, this.limits(actor)).catch((error: unknown) => {
+        // Only the drop of a ready index would suspend the unique ones.
+        const wasReady = statesSince().some((state) => isReady(state, fields));
+        this.expect(!isNoSpace(error) || wasReady, () => 'a full store rejected the drop of an unfinished index');
+        throw error;
+      });
+    });
     const left = index === undefined ? [] : this.history.under(`${indexPrefix}${index.id}/`);
     this.expect(left.length === 0, () => `dropping the index on ${fields} left ${left[0]!.key}`);
   }
@@ -166,7 +175,7 @@ export class Collections extends ClientWorkload {
 
   #despiteFullStore<Result>(call: Promise<Result>): Promise<Result> {
     return call.catch((error: unknown) => {
-      this.expect(!isNoSpace(error), () => 'a full store rejected a delete or a drop');
+      this.expect(!isNoSpace(error), () => 'a full store rejected a delete');
       throw error;
     });
   }
@@ -435,7 +444,6 @@ export class Collections extends ClientWorkload {
   #checkRevision(changes: readonly KeyChange[]): void {
     const [before, after] = [this.#state, stateOf(this.history.live)];
     this.#states.push(after);
-    this.#droppedWhenFull(before.indexes.length > 0 && after.indexes.length === 0);
     for (const violation of violationsOf(this.history.live, after)) this.expect(false, () => violation);
     for (const change of changes.filter(({ key }) => key.startsWith(recordPrefix))) {
       this.#overlapped(this.#building() !== undefined);
