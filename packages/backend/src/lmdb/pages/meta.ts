@@ -62,7 +62,7 @@ const pagesMax = 2 ** 40;
  */
 export async function readLmdbMeta(
   file: ReadableFile,
-  sink: { onProblem(offset: number, reason: string): void },
+  sink: { onProblem(offset: number, reason: string): void; readonly acceptsPreviousCommit?: boolean },
 ): Promise<LmdbMeta | undefined> {
   const first = parseMeta(await file.read(0, metaBytes), 0);
   // Both pages record the page size. If the first is corrupt, assume the usual size.
@@ -71,7 +71,9 @@ export async function readLmdbMeta(
   if (first === undefined) sink.onProblem(0, 'not an lmdb data file: the first meta page is corrupt');
   if (second === undefined) sink.onProblem(pageSize, 'not an lmdb data file: the second meta page is corrupt');
   if (first !== undefined && second !== undefined) {
-    const contradiction = contradictionOf(first, second) ?? (await wrongOrderOf(file, first, second));
+    const contradiction =
+      contradictionOf(first, second) ??
+      (sink.acceptsPreviousCommit === true ? undefined : await wrongOrderOf(file, first, second));
     if (contradiction !== undefined) {
       sink.onProblem(0, contradiction);
       return undefined;
@@ -126,8 +128,9 @@ function contradictionOf(first: LmdbMeta, second: LmdbMeta): string | undefined 
 
 /**
  * Detects a flipped bit that leaves the transaction ids consecutive, but swaps their order. Each page records the
- * transaction that wrote it, so the root of the seemingly older commit is then one transaction ahead. That cannot
- * happen otherwise, because a transaction, even an interrupted one, reuses no page of the two commits before it.
+ * transaction that wrote it, so the root of the seemingly older commit is then one transaction ahead. A transaction,
+ * even an interrupted one, reuses no page of the two commits before it. The only other cause is a failed write of a
+ * meta page, after which lmdb stores the new roots with the old id, until the next commit.
  */
 async function wrongOrderOf(file: ReadableFile, first: LmdbMeta, second: LmdbMeta): Promise<string | undefined> {
   const newer = newerOf(first, second);
