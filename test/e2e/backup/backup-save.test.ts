@@ -75,5 +75,5 @@ test('reports an error when the reader of a piped snapshot exits', async () => {
   const kvctl = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'pipe'] });
   kvctl.stdout.once('data', () => kvctl.stdout.destroy());
   const [stderr, [code]] = await Promise.all([text(kvctl.stderr), once(kvctl, 'exit')]);
-  expect([code, stderr]).toEqual([141, 'Error: the output is incomplete (write EPIPE)\n']);
+  expect([code, stderr]).toEqual([141, 'Error: the output is incomplete (EPIPE: broken pipe, write)\n']);
 });

@@ -242,7 +242,9 @@ const withoutImports = [
 test.for(withoutImports)('open(%s) works while fs is mocked', async (options) => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-loading-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
+  // As the manual says, koffi must be loaded before the mock. It locks the data directory.
   const program = `import fs from 'node:fs';
+    ${options.includes('dataDir') ? "import 'koffi';" : ''}
     fs.readFileSync = () => '{}';
     fs.promises.readFile = async () => '{}';
     ${useStore(options, "console.log(await db.text.get('a'));")}`;
