@@ -38,8 +38,10 @@ function beforeBatch(db: ValueSpace, nth: number, interrupt: () => Promise<unkno
   const txn = db.kv.txn.bind(db.kv);
   let count = 0;
   vi.spyOn(db.kv, 'txn').mockImplementation(async (request, call) => {
-    const isBatch = String(request.success?.at(-1)?.requestPut?.key).endsWith('/checkpoint');
-    if (isBatch && request.success!.length <= 128 && ++count === nth) await interrupt();
+    const { success = [] } = request;
+    // A build first stores its checkpoint alone.
+    const isBatch = success.length > 1 && String(success.at(-1)?.requestPut?.key).endsWith('/checkpoint');
+    if (isBatch && success.length <= 128 && ++count === nth) await interrupt();
     return txn(request, call);
   });
 }
