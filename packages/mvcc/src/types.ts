@@ -32,6 +32,15 @@ export interface RangeOptions {
   readonly descending?: boolean | undefined;
 }
 
+/** The versions of a range, as the index alone gives them. */
+export interface FoundRange {
+  readonly ids: readonly number[];
+  /** Whether the limit left out any key. */
+  readonly more: boolean;
+  /** The number of keys regardless of the limit. With `skipCount`, it is the number of ids. */
+  readonly count: number;
+}
+
 /** The result of a range read. */
 export interface RangeResult<Row = Buffer> {
   /**
