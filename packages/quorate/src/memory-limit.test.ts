@@ -44,7 +44,12 @@ async function startMeasured(
 }
 
 test('the read cache takes 1/64 of the limit, and a record 1/64 of that', async () => {
-  const db = await start(nodePlatform, { ...withClientPort, tuning: { memoryBudgetBytes: 64 * 64 * 50_000 } });
+  const platform = await sourcePlatform(newDirectory());
+  const db = await start(platform, {
+    ...withClientPort,
+    thread: true,
+    tuning: { memoryBudgetBytes: 64 * 64 * 50_000 },
+  });
   const values = ['x'.repeat(49_900), 'x'.repeat(50_000)];
   await db.text.putAll(values.map((value, i) => [`key ${i}`, value] as const));
   await untilHit(db, () => db.text.get('key 0'));

@@ -10,8 +10,10 @@ import {
   RangeRequestSortTarget,
 } from '@quorate/proto';
 import { type CallOptions, callNames } from '../calls/call-options.ts';
+import { type LocalRead, type PairForm, toReadKey } from '../calls/local-store.ts';
 import { type Bytes, copyByteFields, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
 import { idOf, noOptions, type OptionTable, parseOptions, toInt64 } from '../common/check-options.ts';
+import { singleKeySpan } from './key-span.ts';
 
 /** Extends a key to a range. Set at most one of these options. */
 export interface KeyRange {
@@ -104,6 +106,20 @@ export function parseDeleteOptions(options: DeleteOptions = noOptions): DeleteOp
   return copyByteFields(parseOptions<DeleteOptions & CallOptions>('delete', options, deleteCallNames));
 }
 
+/** Describes a get for a local store. Returns undefined if it sorts, filters or is serializable. */
+export function localReadOf(given: Bytes, options: GetOptions, form: PairForm): LocalRead | undefined {
+  if (options === noOptions) return { kind: 'key', form, key: toReadKey(given) };
+  for (const name in options) if (!localNames.has(name)) return undefined;
+  const { order = 'NONE', keysOnly = false, countOnly = false } = options;
+  if (!Object.hasOwn(RangeRequestSortOrder, order)) return undefined;
+  const { key, rangeEnd } = keyRange(given, options as Required<KeyRange>);
+  const revision = toInt64(options.revision);
+  const limit = options.limit === Number.POSITIVE_INFINITY ? 0 : toInt64(options.limit);
+  if (!Number.isInteger(revision) || !Number.isInteger(limit)) return undefined;
+  const end = rangeEnd?.length ? rangeEnd : singleKeySpan(key).rangeEnd;
+  return { kind: 'range', form, key, end, revision, limit, descending: order === 'DESCEND', keysOnly, countOnly };
+}
+
 /** Like {@link rangeRequest}, for parsed options. */
 export function parsedRangeRequest(key: Bytes, options: GetOptions): RangeRequest {
   if (options === noOptions) return RangeRequest.create({ key: toBuffer(key) });
@@ -161,6 +177,14 @@ const getNames: OptionTable<GetOptions> = {
   maxCreateRevision: 'number',
 };
 const getCallNames = { ...getNames, ...callNames };
+const localNames = new Set([
+  ...Object.keys({ ...rangeNames, ...callNames }),
+  'limit',
+  'revision',
+  'order',
+  'keysOnly',
+  'countOnly',
+]);
 const putCallNames = { ...putNames, ...callNames };
 const deleteCallNames = { ...deleteNames, ...callNames };
 

@@ -315,7 +315,7 @@ export class ValueUpdates<Base> {
   }
 
   async #read(key: Buffer, call: CallOptions): Promise<KeyState> {
-    const { kvs } = await (this.#batchersOf(call)?.reads.get(key, call) ?? this.#space.kv.get(key, {}, call));
+    const { kvs } = await (this.#batchersOf(call)?.reads.get(key, call) ?? this.#space.kv.get(key, undefined, call));
     return stateOf(kvs);
   }
 

@@ -4,7 +4,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { testScale } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { atomically, type Bytes, Client, ClosedError, compare, op } from '../index.ts';
-import { hitCountOf, hitsSeries, scrape, untilAttachedHit, untilHit, withClientPort } from '../testing/cache-hits.ts';
+import {
+  hitCountOf,
+  hitsSeries,
+  scrape,
+  servedSeries,
+  untilAttachedHit,
+  untilHit,
+  withClientPort,
+} from '../testing/cache-hits.ts';
 import { type Handle, type HandleKind, handleKinds, type OpenHandle, openHandle } from '../testing/handles.ts';
 
 /** The smaller runs on other versions of Node.js cover only the cache with and without a thread. */
@@ -49,6 +57,7 @@ test('no handle returns a key after its lease has expired', async () => {
 
 describe.each(kinds)('%s', (kind) => {
   const hasCache = !kindsWithoutCache.includes(kind);
+  const hasLocalStore = hasCache && !kind.endsWith('thread') && kind !== 'shared non-owner';
   let db: Handle;
   let member: OpenHandle['member'];
   let other: Client;
@@ -117,7 +126,10 @@ describe.each(kinds)('%s', (kind) => {
     for (const version of ['old', 'new']) {
       const values = keys.map((_, i) => `${version} ${i}`);
       await Promise.all(keys.map((key, i) => db.text.put(key, values[i]!)));
-      expect([await read(), await repeated(kind, read, cacheable.length, 3)]).toEqual([values, values]);
+      expect([await read(), await repeated(kind, read, (hasLocalStore ? keys : cacheable).length, 3)]).toEqual([
+        values,
+        values,
+      ]);
     }
   });
 
@@ -127,7 +139,7 @@ describe.each(kinds)('%s', (kind) => {
     const read = () => Promise.all([db.text.get('growing'), db.text.get('small')]);
     expect(await repeated(kind, read, 2)).toEqual(['small', 'small']);
     await db.text.put('growing', large);
-    expect(await repeated(kind, read, 1, 1)).toEqual([large, 'small']);
+    expect(await repeated(kind, read, hasLocalStore ? 2 : 1, 1)).toEqual([large, 'small']);
   });
 
   test('lets the caller overwrite the key that it passed and the value that it got', async () => {
@@ -204,6 +216,7 @@ describe.each(kinds)('%s', (kind) => {
   if (kind === 'plain' || kind === 'thread') {
     test('counts each hit as a range request', async () => {
       const labels = 'grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"';
+      const hits = hasLocalStore ? servedSeries : hitsSeries;
       const series = [
         ...['started', 'msg_received', 'msg_sent'].map((name) => `grpc_server_${name}_total{${labels}}`),
         `grpc_server_handled_total{grpc_code="OK",${labels}}`,
@@ -211,7 +224,7 @@ describe.each(kinds)('%s', (kind) => {
         'etcd_server_range_duration_seconds_count{success="true"}',
         'etcd_mvcc_range_total',
         'quorate_local_reads_total{result="local"}',
-        hitsSeries,
+        hits,
       ];
       const increases = async (): Promise<Record<string, number>> => {
         const before = await scrape(member);
@@ -221,7 +234,7 @@ describe.each(kinds)('%s', (kind) => {
       };
       const measured = await vi.waitFor(async () => {
         const found = await increases();
-        expect(found[hitsSeries]).toBe(50);
+        expect(found[hits]).toBe(50);
         return found;
       }, eventually);
       expect(measured).toEqual(Object.fromEntries(series.map((name) => [name, 50])));

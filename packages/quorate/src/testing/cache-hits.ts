@@ -6,6 +6,7 @@ import { vi } from 'vitest';
 import type { Quorate } from '../index.ts';
 
 export const hitsSeries = 'quorate_read_cache_hits_total';
+export const servedSeries = 'quorate_local_store_reads_total{result="served"}';
 /** The option with which a member serves its metrics to {@link scrape}. */
 export const withClientPort: { readonly listenClientUrls: string[] } = { listenClientUrls: ['http://127.0.0.1:0'] };
 
@@ -17,8 +18,10 @@ export async function scrape(member: Quorate): Promise<(series: string) => numbe
   return (series) => Number.parseFloat(page.split(`\n${series} `)[1] ?? '0');
 }
 
+/** Returns the reads that needed no request, because of the read cache or the local store. */
 export async function hitCountOf(member: Quorate): Promise<number> {
-  return (await scrape(member))(hitsSeries);
+  const lookUp = await scrape(member);
+  return lookUp(hitsSeries) + lookUp(servedSeries);
 }
 
 /** Returns the range requests that reached the member. Unlike its hits, an attached process's misses count immediately. */

@@ -39,11 +39,13 @@ export class ReadTimes {
 
   /** Records range requests that took no time. */
   countCached(readCount: number): void {
-    const reading = this.#readingOf(true);
-    for (let i = 0; i < readCount; i++) {
-      this.#range.observe(0, true);
-      reading.observe(0);
-    }
+    for (let i = 0; i < readCount; i++) this.countLocal(false, 0);
+  }
+
+  /** Records a read that neither waited nor needed a request. */
+  countLocal(isTxn: boolean, tookMs: number): void {
+    (isTxn ? this.#readonlyTxn : this.#range).observe(tookMs, true);
+    if (!isTxn) this.#readingOf(true).observe(tookMs / 1000);
   }
 
   get nowMs(): number {

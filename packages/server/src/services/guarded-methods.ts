@@ -18,8 +18,8 @@ export interface GuardedMember extends Pick<MemberServices, 'access' | 'sessions
 
 export interface GuardedMethods {
   readonly methods: readonly ServiceMethod[];
-  /** Adds the hits of a read cache to the gRPC metrics of Range. */
-  readonly countCached: (readCount: number) => void;
+  /** Adds reads that needed no call to the gRPC metrics of Range or Txn. */
+  readonly countCached: (readCount: number, isTxn?: boolean) => void;
   /** Stops the leader monitor, which cancels require-leader streams when there is no leader. */
   readonly stop: () => void;
 }
@@ -50,9 +50,10 @@ export function guardedMethods(
   // The gRPC metrics list only etcd's methods.
   const unmetered = { meter: silentMeter, onFatal, guards: [learner, monitor.guard], keepers: [] };
   const range = guarded.find(({ path }) => path === kvService.methods.range.path);
+  const txn = guarded.find(({ path }) => path === kvService.methods.txn.path);
   const all = [...guarded, ...identifiedWrites(guarded), ...instrument(sessionMethods(member), unmetered)];
   return {
-    countCached: (readCount) => range?.stats.countCached(readCount),
+    countCached: (readCount, isTxn) => (isTxn ? txn : range)?.stats.countCached(readCount),
     methods: all.map((method) => ({ ...method, request: boundedCodec(method.request, maxTxnOps) })),
     stop: () => monitor.stop(),
   };

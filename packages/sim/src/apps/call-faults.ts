@@ -48,6 +48,7 @@ const delayStepMs = 200;
 const followUpCalls = 3;
 const followUpPercent = 15;
 const percentMax = 35;
+const requestPercent = 50;
 /** A read with at least this limit is one page of a scan, which continues while the response has `more`. */
 const pageKeysMin = 500;
 
@@ -95,6 +96,8 @@ export class CallFaults {
       get acceptsLargeResponses() {
         return caller.acceptsLargeResponses === true;
       },
+      readLocally: (read, options, prefix) =>
+        this.#hidesStore(caller) ? undefined : caller.readLocally?.(read, options, prefix),
       unary: (method, request, options) => this.#unary(caller, target, method, this.#shortenPage(request), options),
       serverStream: (method, request, options) => caller.serverStream(method, request, options),
       bidiStream: async (method, options) => {
@@ -102,6 +105,11 @@ export class CallFaults {
         return method.path === services.watch.methods.watch.path ? this.#watch(call, target, options) : call;
       },
     };
+  }
+
+  /** Turns some local reads into requests, which alone can get a fault. */
+  #hidesStore(caller: Caller): boolean {
+    return caller.isInProcess === true && this.#options.isActive() && chance(this.#options.random, requestPercent);
   }
 
   /** Makes a few keys span several pages, so that writes can fall between them. */
