@@ -19,7 +19,7 @@ import { readCache } from './catalog/read-cache.ts';
 import { readLeases } from './catalog/read-leases.ts';
 import { reads } from './catalog/reads.ts';
 import { recipes } from './catalog/recipes.ts';
-import { rowCache } from './catalog/row-cache.ts';
+import { rowPlaces } from './catalog/row-places.ts';
 import { sharedDirectory } from './catalog/shared-directory.ts';
 import { snapshots } from './catalog/snapshots.ts';
 import { standby } from './catalog/standby.ts';
@@ -45,7 +45,7 @@ export const areas: ReadonlyMap<string, readonly Bug[]> = new Map(
     deduplication,
     fleet,
     'read-cache': readCache,
-    'row-cache': rowCache,
+    'row-places': rowPlaces,
     'read-leases': readLeases,
     recipes,
     collections,

@@ -43,7 +43,7 @@ test('starts with the reads and writes of the owner and of a second process, and
   expect(etcd).toContain('| etcd | not measured with 1,000 callers |');
 });
 
-test('shows short and long lists, with and without their rows in the row cache', () => {
+test('shows short and long lists, in a small and a large store', () => {
   const rows = [
     sweepRow('map 10', 100_000, { owner: 90 }),
     sweepRow('map 10,000', 100_000, { owner: 80 }),

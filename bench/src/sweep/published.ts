@@ -5,9 +5,9 @@ import type { Selection } from './plan.ts';
 import { rateRatio, type SweepRow } from './report.ts';
 import type { Setup } from './suite.ts';
 
-/** The rows of this many keys fit in the row cache, which serves lists. */
+/** The size of the store for writes, cached gets and some of the lists. */
 export const smallKeyCount = 100_000;
-/** With this many keys, nearly all gets miss the read cache, and most rows of a list miss the row cache. */
+/** With this many keys, nearly all gets miss the read cache. */
 export const largeKeyCount = 1_000_000;
 
 type Line = readonly [title: string, rowName: string, keyCount: number];

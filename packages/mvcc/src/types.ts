@@ -272,8 +272,6 @@ export interface StoreOptions {
   readonly leases: LeaseAttachments;
   readonly checksum: Checksum;
   readonly compaction?: Partial<CompactionOptions> | undefined;
-  /** The capacity of the row cache. Default: none. */
-  readonly rowCacheBytes?: number | undefined;
   /** Called when compaction or hashing hits a fatal error. */
   readonly onFatal: (error: unknown) => void;
 }

@@ -1,7 +1,7 @@
 /** Creates the runtime of a member on Node.js, on disk or in memory. */
 import { MemoryBackendFactory } from '@quorate/backend';
 import { type Clock, MemoryDisk, noCrashPoints } from '@quorate/base';
-import { type DataDir, nodeRandom, nodeRuntime, rowCacheBytesDefault, ThreadedPasswords } from '@quorate/runtime';
+import { type DataDir, nodeRandom, nodeRuntime, ThreadedPasswords } from '@quorate/runtime';
 import type { MemberMemory, PeerTransport, Runtime } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { MemberLogs } from './logger.ts';
@@ -31,7 +31,6 @@ export function diskRuntime(dataDir: DataDir, options: OpenOptions, { logs, ...p
     ...runtime,
     spaceNotices: noticesOf(logs),
     limitsToDisk: true,
-    rowCacheBytesDefault: rowCacheBytesDefault(options.tuning?.memoryBudgetBytes),
   };
 }
 

@@ -55,7 +55,6 @@ test.each([
   [{ tuning: { memory: 512 } }, 'tuning has no option "memory"; it is called memoryBudgetBytes'],
   [{ memoryBudgetBytes: 512 }, 'open has no option "memoryBudgetBytes"; it belongs in tuning'],
   [{ tuning: { quotaBackendBytes: false } }, 'quotaBackendBytes must be a number, not false'],
-  [{ tuning: { rowCacheBytes: 1 } }, 'tuning.rowCacheBytes has no effect with inMemory'],
   [
     { tuning: { autoCompaction: { mode: 'periodic', periodMs: 1, revisions: 1 } } },
     'autoCompaction must be true, false,',

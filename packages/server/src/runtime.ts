@@ -116,8 +116,6 @@ export interface Runtime {
   readonly passwords: PasswordHasher;
   /** Workers for large ranges. Default: they are read on the member's own thread. */
   readonly listThreads?: ListThreads | undefined;
-  /** The capacity of the row cache, unless the configuration sets one. Default: no cache. */
-  readonly rowCacheBytesDefault?: number | undefined;
   /** Sizes the member's buffers and limits its calls. Default: no memory limit. */
   readonly memory?: MemberMemory | undefined;
   /** With the member in a worker thread, returns how long the application has failed to respond. */

@@ -20,7 +20,6 @@ export interface FixtureOptions {
   readonly compaction?: Partial<CompactionOptions>;
   readonly leases?: LeaseAttachments;
   readonly crash?: CrashPoints;
-  readonly rowCacheBytes?: number;
 }
 
 export class Fixture {
@@ -58,7 +57,6 @@ export class Fixture {
       leases: this.options.leases ?? noLeases,
       checksum: crc32c,
       compaction: this.options.compaction,
-      rowCacheBytes: this.options.rowCacheBytes,
       onFatal: (error) => this.fatals.push(error),
     };
     const opening = Store.open(options, known);

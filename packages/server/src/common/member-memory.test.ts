@@ -116,12 +116,3 @@ test.for([
   }
   expect(seconds).toEqual(collections);
 });
-
-test('a fixed budget counts what the row cache has allocated', () => {
-  const memory = new MemberMemory(new ManualClock(), { limitBytes: 512e6 });
-  memory.tick(0);
-  expect(memory.sizes).toEqual(memorySizes(512e6));
-  memory.tick(8e6);
-  expect(memory.sizes.freeBytes).toBe(memorySizes(512e6).freeBytes - 8e6);
-  expect(memory.budget.sizes).toMatchObject({ responseBytes: 63e6 });
-});

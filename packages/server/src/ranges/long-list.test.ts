@@ -12,7 +12,7 @@ import { noLeases, type RowList, RowListEncoder, rowKey, Store, type WantedRows 
 import { KvError, RangeRequest, RangeRequestSortOrder, RangeRequestSortTarget, RangeResponse } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
@@ -74,11 +74,16 @@ let live: Store | undefined;
 let threads: LaterThreads;
 let beside: RangeServer;
 let alone: RangeServer;
+/** While the process reads from disk, even rows that were read before go to the worker. */
+let readsDisk: boolean;
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'quorate-lists-'));
   const common = { clock, logger: silentLogger, meter: silentMeter, crash: noCrashPoints };
   backend = await lmdbBackendFactory({ directory, ...common }).open('db');
+  let diskReads = 0;
+  readsDisk = true;
+  vi.spyOn(backend, 'diskReads', 'get').mockImplementation(() => (readsDisk ? ++diskReads : diskReads));
   const onFatal = (error: unknown): never => {
     throw error;
   };
@@ -126,6 +131,20 @@ function send(server: RangeServer, more: Partial<RangeRequest>, call?: ReadCall)
     server.range(RangeRequest.create({ ...all, ...more }), reply, call);
   });
 }
+
+test.skipIf(process.platform === 'win32').each([
+  ['not for small rows', 300, false, false],
+  ['for large rows', 9_000, false, true],
+  ['while the process reads from disk', 300, true, true],
+])('a repeated list uses a worker %s', async (_name, sizeBytes, isCold, usesWorker) => {
+  readsDisk = isCold;
+  put(0, sizeBytes, 600);
+  await backend.commit().done;
+  const first = await send(beside, {});
+  expect(threads.rowsRead).toBe(600);
+  expect((await send(beside, {})).equals(first)).toBe(true);
+  expect(threads.rowsRead).toBe(usesWorker ? 1_200 : 600);
+});
 
 test('returns identical responses under concurrent writes for all request types', async () => {
   const random = new SeededRandom(20);

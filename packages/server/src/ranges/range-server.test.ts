@@ -85,8 +85,8 @@ function pin(): Omit<PinnedRead, 'recordsAt'> {
   };
   return Object.assign(counting(view), {
     borrowRecordsAt,
-    areCached: view.areCached.bind(view),
-    cacheList: view.cacheList.bind(view),
+    areInMemory: view.areInMemory.bind(view),
+    noteRead: view.noteRead.bind(view),
     locate: view.locate.bind(view),
     release: () => view.release(),
   });

@@ -42,8 +42,6 @@ export interface ForcedSettings {
 const sizesByKind = { core: [1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5], remote: [1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 3] };
 /** In bytes, ascending. A member's other memory limits scale with its log window. */
 const logWindowSizes = [500, 4_000, 2 ** 26];
-/** In bytes. The rings are so small that they wrap during a list, and many versions share a slot. */
-const rowCacheSizes = [0, 1_024, 1_024, 4_096, 32_768];
 
 /** `workload` names the main workload, which is otherwise drawn. */
 export function drawSettings(seed: number, workload?: string, forced: ForcedSettings = {}): SeedSettings {
@@ -63,7 +61,6 @@ export function drawSettings(seed: number, workload?: string, forced: ForcedSett
     drawn,
     testsClient && drawClientConfig(random, drawn),
     { localReads: localReads || chance(forkRandom(seed, 'local reads'), 20) },
-    { rowCacheBytes: pick(forkRandom(seed, 'row cache'), rowCacheSizes) },
     ...overrides,
   );
   const scale = isRemote ? Math.max(...workloads.map(({ remoteScale = 1 }) => remoteScale)) : 1;

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 import type { Backend, PinnedRows } from '../../backend.ts';
 import { buckets } from '../../buckets.ts';
 import { quietFactory } from '../../testing/quiet-factory.ts';
-import { burstGetsMax, GetPrefetcher, prefetchedGets } from './get-prefetcher.ts';
+import { burstGetsMax, GetPrefetcher, getsAfterIsolatedFault, prefetchedGets } from './get-prefetcher.ts';
 import type { FileRowSource } from './row-finder.ts';
 
 const keyOf = (i: number): Key => String(i).padStart(17, '0');
@@ -67,6 +67,21 @@ test('stops while the process has no major page faults, and resumes after one', 
   expect(await prefetchedOf(1_000)).toBe(0);
   faults++;
   expect(await prefetchedOf(1_000)).toBeGreaterThanOrEqual(1_000 - 64);
+});
+
+test('resumes only briefly after an isolated fault, and fully after the next', async () => {
+  let faults = 0;
+  const { prefetcher, get } = observed(() => faults);
+  for (let i = 0; i < 3 * prefetchedGets; i++) prefetcher.beforeGet(keyOf(largeRow));
+  get(largeRow);
+  const counts: number[] = [];
+  while (faults++ < 2) {
+    let prefetched = 0;
+    for (let i = 0; i < 1_000; i++, await undefined) if (get(largeRow).length > 0) prefetched++;
+    counts.push(prefetched);
+  }
+  expect(counts[0]).toBe(getsAfterIsolatedFault + 1);
+  expect(counts[1]).toBeGreaterThanOrEqual(1_000 - 64);
 });
 
 test('resumes after a single cold get, if the store is still cold when the prefetching ends', async () => {

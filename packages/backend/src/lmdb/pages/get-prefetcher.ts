@@ -11,8 +11,10 @@ import { RowFinder } from './row-finder.ts';
 
 /** Number of gets between checks for major page faults. A check takes about as long as two cached gets. */
 const getsPerCheck = 64;
-/** Number of gets that are prefetched after a major page fault. */
+/** Number of gets that are prefetched after the store opens, and after a major page fault that follows another. */
 export const prefetchedGets = 10_000;
+/** Number of gets that are prefetched after an isolated fault, which is usually not the store's. */
+export const getsAfterIsolatedFault = 256;
 /** Further gets in one synchronous run, or of consecutive revisions, gain from the kernel's read-ahead. */
 export const burstGetsMax = 16;
 /** The position of the last byte of the big-endian main revision in a row's key. */
@@ -64,8 +66,10 @@ export class GetPrefetcher {
 
   #checkFaults(): void {
     const faults = this.#countFaults();
-    if (faults !== this.#faults) this.#untilCount = this.#getCount + prefetchedGets;
+    if (faults === this.#faults) return;
     this.#faults = faults;
+    const isIsolated = this.#getCount - this.#untilCount > prefetchedGets;
+    this.#untilCount = this.#getCount + (isIsolated ? getsAfterIsolatedFault : prefetchedGets);
   }
 
   #prefetch(key: Key): void {

@@ -52,6 +52,8 @@ export interface LmdbMeta {
 const overlappingSync = 0x1000;
 /** Number of meaningful bytes in a meta page. */
 export const metaBytes = 160;
+/** Offset of the transaction id in a meta page. */
+export const transactionAt = 152;
 const noPage = 0xffff_ffff_ffff_ffffn;
 /** An upper bound for plausible page numbers, far beyond any real disk. */
 const pagesMax = 2 ** 40;
@@ -176,7 +178,7 @@ export function parseMeta(bytes: Buffer, offset: number): LmdbMeta | undefined {
     free: treeAt(bytes, 48),
     main: treeAt(bytes, 96),
     lastPage,
-    transaction: bytes.readBigUInt64LE(152),
+    transaction: bytes.readBigUInt64LE(transactionAt),
   };
 }
 
