@@ -4,6 +4,7 @@ import { type Bug, bugsIn } from '../bug.ts';
 const coreTest = 'packages/raft/src/raw-node.test.ts';
 const quorumTest = 'packages/raft/src/read-index.test.ts';
 const confirmations = 'packages/raft/src/read-confirmations.test.ts';
+const localStore = 'packages/server/src/ranges/local-store.ts';
 const ownTest = 'packages/server/src/consensus/read-index.test.ts';
 
 export const reads: readonly Bug[] = [
@@ -139,6 +140,28 @@ export const reads: readonly Bug[] = [
       fault: 'A leader keeps reading locally after other voters were added.',
       from: 'Role.leader && core.tracker.isSingleton && ',
       to: 'Role.leader && ',
+    },
+  ]),
+  {
+    id: 'local-store-reads-unconfirmed',
+    violates: 'safety',
+    fault: "An application reads its member's store although the member may lack committed entries.",
+    file: localStore,
+    from: "isValuesOnly))) return 'unconfirmed';",
+    to: 'isValuesOnly))) void 0;',
+  },
+  ...bugsIn(localStore, 'packages/quorate/src/local-store.test.ts', [
+    {
+      id: 'local-store-leaves-namespace',
+      fault: 'A local list without an upper bound continues beyond its namespace.',
+      from: "end === '\\0' ? prefixEnd(prefix)",
+      to: "end === '\\0' ? end",
+    },
+    {
+      id: 'local-store-hides-corruption',
+      fault: 'A local read of a corrupt row is repeated as a request, without reporting the corruption.',
+      from: 'runtime.onFatal(error);',
+      to: '',
     },
   ]),
   ...bugsIn('packages/server/src/services/kv-server.ts', 'packages/sim/src/lagging-member.test.ts', [
