@@ -10,9 +10,9 @@ import {
   RangeRequestSortTarget,
 } from '@quorate/proto';
 import { type CallOptions, callNames } from '../calls/call-options.ts';
-import { type LocalRead, type PairForm, toReadKey } from '../calls/local-store.ts';
 import { type Bytes, copyByteFields, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
 import { idOf, noOptions, type OptionTable, parseOptions, toInt64 } from '../common/check-options.ts';
+import { type LocalRead, type PairForm, toReadKey } from '../transport/local-store.ts';
 import { singleKeySpan } from './key-span.ts';
 
 /** Extends a key to a range. Set at most one of these options. */
