@@ -150,6 +150,16 @@ export const reads: readonly Bug[] = [
     from: "isValuesOnly))) return 'unconfirmed';",
     to: 'isValuesOnly))) void 0;',
   },
+  {
+    id: 'local-list-misses-pending-put',
+    violates: 'safety',
+    needsLocalReads: true,
+    fault: 'A local list does not wait for an unapplied put in its range.',
+    file: 'packages/server/src/consensus/pending-writes.ts',
+    test: 'packages/server/src/consensus/pending-writes.test.ts',
+    from: 'from <= key && isBelow(key, to)',
+    to: 'from < key && isBelow(key, to)',
+  },
   ...bugsIn(localStore, 'packages/quorate/src/local-store.test.ts', [
     {
       id: 'local-store-leaves-namespace',

@@ -12,7 +12,7 @@ import {
 import { type CallOptions, callNames } from '../calls/call-options.ts';
 import { type Bytes, copyByteFields, endOfPrefix, toBuffer, zeroKey } from '../common/bytes.ts';
 import { idOf, noOptions, type OptionTable, parseOptions, toInt64 } from '../common/check-options.ts';
-import { type LocalRead, type PairForm, toReadKey } from '../transport/local-store.ts';
+import { type LocalRead, type ReadHints, toReadKey } from '../transport/local-store.ts';
 import { singleKeySpan } from './key-span.ts';
 
 /** Extends a key to a range. Set at most one of these options. */
@@ -107,7 +107,8 @@ export function parseDeleteOptions(options: DeleteOptions = noOptions): DeleteOp
 }
 
 /** Describes a get for a local store. Returns undefined if it sorts, filters or is serializable. */
-export function localReadOf(given: Bytes, options: GetOptions, form: PairForm): LocalRead | undefined {
+export function localReadOf(given: Bytes, options: GetOptions, hints: ReadHints | undefined): LocalRead | undefined {
+  const form = hints?.form === 'text' ? 'text' : 'record';
   if (options === noOptions) return { kind: 'key', form, key: toReadKey(given) };
   for (const name in options) if (!localNames.has(name)) return undefined;
   const { order = 'NONE', keysOnly = false, countOnly = false } = options;
@@ -117,7 +118,19 @@ export function localReadOf(given: Bytes, options: GetOptions, form: PairForm): 
   const limit = options.limit === Number.POSITIVE_INFINITY ? 0 : toInt64(options.limit);
   if (!Number.isInteger(revision) || !Number.isInteger(limit)) return undefined;
   const end = rangeEnd?.length ? rangeEnd : singleKeySpan(key).rangeEnd;
-  return { kind: 'range', form, key, end, revision, limit, descending: order === 'DESCEND', keysOnly, countOnly };
+  const isSelfContained = hints?.isSelfContained === true;
+  return {
+    kind: 'range',
+    form,
+    key,
+    end,
+    revision,
+    limit,
+    descending: order === 'DESCEND',
+    keysOnly,
+    countOnly,
+    isSelfContained,
+  };
 }
 
 /** Like {@link rangeRequest}, for parsed options. */

@@ -13,6 +13,13 @@ export interface Pair {
 /** A `record` is a whole KeyValue. A reader that decodes UTF-8 asks for `text`, and gets a {@link Pair}. */
 export type PairForm = 'record' | 'text';
 
+/** What our own readers tell a local store, besides the options of a get. */
+export interface ReadHints {
+  readonly form?: PairForm | undefined;
+  /** The caller uses the revision only to read the same range, so writes of other keys need not be applied first. */
+  readonly isSelfContained?: boolean;
+}
+
 /** A range response, or the first result of each operation of a transaction. */
 export interface PairPage<Item = Pair> {
   readonly header: ResponseHeader;
@@ -39,6 +46,7 @@ export type LocalRead = { readonly form: PairForm } & (
       readonly descending: boolean;
       readonly keysOnly: boolean;
       readonly countOnly: boolean;
+      readonly isSelfContained: boolean;
     }
 );
 

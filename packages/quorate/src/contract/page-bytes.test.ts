@@ -58,7 +58,8 @@ test.each(kinds)('%s: keys lists from the index, and a raw range of keys keeps i
   );
   const get = vi.spyOn(db.kv, 'get');
   // Only the rows have the leases.
-  const leases = (): bigint[] => get.mock.settledResults.flatMap(({ value }) => value.kvs).map(({ lease }) => lease);
+  const leases = (): bigint[] =>
+    get.mock.settledResults.flatMap(({ value }) => value.kvs).map(({ lease = 0n }) => lease);
   for (const options of [{}, { pageKeys: 1 }, { pageKeys: 0, requireLeader: true }]) {
     const listed: string[] = [];
     for await (const key of db.text.keys('k/', options)) listed.push(key);

@@ -22,7 +22,8 @@ function logOf(log: Entry[]) {
   const rawNode = { term: 1, entries };
   const state = { appliedIndex: 0, leaseOf: (key: string) => (key === 'leased' ? 7n : 0n) };
   const pending = new PendingWrites({ rawNode, state });
-  return { rawNode, state, affected: () => keys.filter((key) => pending.affect([key], log.length)) };
+  const affectsRange = (from: string, to: string | undefined): boolean => pending.affect({ from, to }, log.length);
+  return { rawNode, state, affectsRange, affected: () => keys.filter((key) => pending.affect([key], log.length)) };
 }
 
 test.each([
@@ -43,6 +44,21 @@ test.each([
   expect(affected()).toEqual(expected);
   state.appliedIndex = 1;
   expect(affected()).toEqual([]);
+});
+
+test.each([
+  ['a put', put('b'), [false, true, false]],
+  ['a range delete', remove('b', 'c'), [false, true, false]],
+  ['a range delete around a range', remove('a1', 'd'), [true, true, true]],
+  ['an unbounded range delete', remove('x', '\0'), [false, false, true]],
+  ['a revocation', entryOf('leaseRevoke', { id: 8n }), [true, true, true]],
+  ['a permission change', entryOf('authRoleDelete', { role: 'r' }), [true, true, true]],
+])('finds the ranges that %s affects, until it is applied', (_, entry, expected) => {
+  const { state, affectsRange } = logOf([entry, put('0')]);
+  const affected = () => [affectsRange('a', 'b'), affectsRange('b', 'c'), affectsRange('c', undefined)];
+  expect(affected()).toEqual(expected);
+  state.appliedIndex = 1;
+  expect([...affected(), affectsRange('0', '1')]).toEqual([false, false, false, true]);
 });
 
 test('reads the log again after a later leader has replaced its tail', () => {

@@ -13,10 +13,18 @@ export interface PendingWritesOptions {
   readonly state: Pick<ReadLeaseState, 'appliedIndex' | 'leaseOf'>;
 }
 
+/** The keys [from, to). Without `to`, it has no upper bound. */
+export interface ReadRange {
+  readonly from: Key;
+  readonly to: Key | undefined;
+}
+
 /** With more unapplied entries than this, every read counts as affected. */
 const entriesMax = 1_000;
 /** With more pending range deletes than this, further ones affect every read. */
 const rangesMax = 64;
+/** With more pending changes of keys than this, every range counts as affected. */
+const changesMax = 1_000;
 /** Number of entries after which lapsed effects are dropped, by starting over. */
 const restartEntries = 4 * entriesMax;
 
@@ -29,7 +37,7 @@ export class PendingWrites {
   }
 
   /** Whether an unapplied entry up to `lastIndex` could affect a read of `keys`. */
-  affect(keys: readonly Key[], lastIndex: number): boolean {
+  affect(keys: readonly Key[] | ReadRange, lastIndex: number): boolean {
     const { rawNode, state } = this.#options;
     const { appliedIndex } = state;
     if (lastIndex - appliedIndex > entriesMax) return true;
@@ -42,7 +50,7 @@ export class PendingWrites {
       effects.index = entry.index;
       effectsOf(entry, effects);
     }
-    return keys.some((key) => effects.affect(key, state));
+    return 'from' in keys ? effects.affectRange(keys) : keys.some((key) => effects.affect(key, state));
   }
 }
 
@@ -55,6 +63,8 @@ class Effects implements EntryEffects {
   /** Effects up to this index have lapsed. */
   appliedIndex: number;
   readonly #keys = new KeyMap<number>();
+  /** The same changes as in {@link #keys}, in the order of the log. */
+  readonly #changes: { readonly key: Key; readonly index: number }[] = [];
   readonly #leases = new Map<bigint, number>();
   #ranges: { readonly from: Key; readonly to: Key | undefined; readonly index: number }[] = [];
   #revocationIndex = 0;
@@ -67,8 +77,10 @@ class Effects implements EntryEffects {
     this.appliedIndex = startIndex;
   }
 
-  changesKey(key: Buffer): void {
-    this.#keys.set(keyFromBytes(key), this.index);
+  changesKey(bytes: Buffer): void {
+    const key = keyFromBytes(bytes);
+    this.#keys.set(key, this.index);
+    this.#changes.push({ key, index: this.index });
   }
 
   deletesRange(from: Key, to: Key | undefined): void {
@@ -84,6 +96,18 @@ class Effects implements EntryEffects {
 
   affectsAll(): void {
     this.#allIndex = this.index;
+  }
+
+  affectRange({ from, to }: ReadRange): boolean {
+    const { appliedIndex } = this;
+    if (this.#allIndex > appliedIndex || this.#revocationIndex > appliedIndex) return true;
+    const isBelow = (key: Key, end: Key | undefined): boolean => end === undefined || key < end;
+    for (const deleted of this.#ranges) {
+      if (deleted.index > appliedIndex && isBelow(deleted.from, to) && isBelow(from, deleted.to)) return true;
+    }
+    const changes = this.#changes;
+    changes.splice(0, changes.findLastIndex(({ index }) => index <= appliedIndex) + 1);
+    return changes.length > changesMax || changes.some(({ key }) => from <= key && isBelow(key, to));
   }
 
   affect(key: Key, state: Pick<ReadLeaseState, 'leaseOf'>): boolean {

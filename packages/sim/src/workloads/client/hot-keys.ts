@@ -103,7 +103,10 @@ export class HotKeys extends ClientWorkload {
     const sent = this.history.changes.findLast(({ revision }) => revision <= applied)?.revision ?? 0;
     reader.reading.add(key);
     try {
-      const value = await handle.db.text.get(this.history.prefix + key);
+      const [{ text }, fullKey] = [handle.db, this.history.prefix + key];
+      // Only the member's own thread lists without a request.
+      const lists = handle.app.holdsLock && !handle.app.hasThread && chance(this.random, 30);
+      const value = lists ? (await text.map(fullKey)).get(fullKey) : await text.get(fullKey);
       const isCurrent = this.history.valuesSince(key, floor).includes(value);
       this.expect(
         isCurrent,
