@@ -224,6 +224,7 @@ export class BTree {
     if (depth < 0) {
       const root = new Inner(this.#memory);
       root.separate(0, separator);
+      root.tighten();
       root.take([left, right]);
       this.#root = root;
       this.#height++;
