@@ -6,7 +6,13 @@ const rows = { ids, revisions: ids.flatMap((id) => [id + 2, 0]) };
 
 function setUp() {
   const slots = new Set<number>();
-  const backend = { diskReads: 0, places: { has: (slot: number) => slots.has(slot), expect: slots.add.bind(slots) } };
+  const places = {
+    has: slots.has.bind(slots),
+    expect: slots.add.bind(slots),
+    startBatch: () => false,
+    copy: () => false,
+  };
+  const backend = { diskReads: 0, places };
   const disk = { isEvicted: false };
   const read = (): Buffer => {
     if (disk.isEvicted) backend.diskReads++;

@@ -8,7 +8,7 @@ export const rowPlaces: readonly Bug[] = bugsIn(
     {
       id: 'row-place-in-a-freed-page',
       fault: 'A page still counts after its parent has replaced it, so a read returns whatever has reused the page.',
-      from: '    if (childAt(copied, 0) !== number) return false;\n',
+      from: '    if (pages.get(at + Page.stamp) !== stamp) return false;\n',
       to: '',
     },
   ],

@@ -1,6 +1,6 @@
-import { finishSteps } from '@quorate/base';
+import { finishSteps, type Steps } from '@quorate/base';
 import { expect, test } from 'vitest';
-import { BTreeBuilder } from './btree-builder.ts';
+import { BTreeBuilder, type BuiltTree } from './btree-builder.ts';
 import type { Inner } from './btree-node.ts';
 
 test('stores the common prefix of an inner node once, so that a search compares only heads', () => {
@@ -10,7 +10,7 @@ test('stores the common prefix of an inner node once, so that a search compares 
     const bytes = Buffer.from(`${prefix}${i}`);
     builder.add({ bytes, start: 0, end: bytes.length }, i, 1);
   }
-  const root = finishSteps(builder.finish()).root as Inner;
+  const root = finishSteps(builder.finish() as Steps<BuiltTree>).root as Inner;
   const found = [root, ...root.children].map((node) => ({ skip: node.skip, isConsistent: node.isConsistent() }));
   expect(found).toEqual(Array(4).fill({ skip: prefix.length, isConsistent: true }));
 });

@@ -84,6 +84,17 @@ test('resumes only briefly after an isolated fault, and fully after the next', a
   expect(counts[1]).toBeGreaterThanOrEqual(1_000 - 64);
 });
 
+test('lets batches skip it only while the store is warm', () => {
+  let faults = 0;
+  const { prefetcher } = observed(() => faults);
+  const skipCount = (): number => Array.from({ length: 100 }).filter(() => prefetcher.skips(burstGetsMax)).length;
+  expect(skipCount()).toBe(0);
+  for (let i = 0; i < 2 * prefetchedGets; i++) prefetcher.beforeGet(keyOf(largeRow));
+  expect(skipCount()).toBe(100);
+  faults++;
+  expect(skipCount()).toBeLessThan(64 / burstGetsMax);
+});
+
 test('resumes after a single cold get, if the store is still cold when the prefetching ends', async () => {
   let faults = 0;
   const { prefetcher, get } = observed(() => faults);

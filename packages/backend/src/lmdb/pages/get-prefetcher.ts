@@ -60,6 +60,15 @@ export class GetPrefetcher {
     if (Math.max(this.#burstGets, this.#consecutiveGets) <= burstGetsMax) this.#prefetch(key);
   }
 
+  /** Returns true if a batch of gets needs no prefetching, and so no {@link beforeGet}. */
+  skips(getCount: number): boolean {
+    const before = this.#getCount;
+    if (before < this.#untilCount + getsPerCheck) return false;
+    this.#getCount += Math.min(getCount, burstGetsMax);
+    if (this.#getCount % getsPerCheck < before % getsPerCheck) this.#checkFaults();
+    return this.#getCount > this.#untilCount;
+  }
+
   readonly #endBurst = (): void => {
     this.#burstGets = 0;
   };

@@ -56,10 +56,10 @@ async function fileWith(count: number): Promise<Buffer> {
 function readerOver(file: { bytes: Buffer }): MappedRows {
   const map: FileMap = {
     sizeBytes: () => file.bytes.length,
-    copy(target, position, length) {
+    copy(target, position, length, at = 0) {
       if (!(position >= 0 && position + length <= file.bytes.length && length <= target.length))
         throw new Error('SIGBUS');
-      file.bytes.copy(target, 0, position, position + length);
+      file.bytes.copy(target, at, position, position + length);
     },
   };
   return new MappedRows(map, metaOf(file.bytes).pageSize);
@@ -126,7 +126,7 @@ describe.skipIf(process.platform === 'win32')('mapped rows', () => {
     for (const i of [399, 0]) rows.get(keyOf(i), i);
     const copy = vi.spyOn(file.bytes, 'copy');
     expect(rows.get(keyOf(0), 0)).toEqual(valueOfRow(0));
-    expect(copy).toHaveBeenCalledTimes(3);
+    expect(copy).toHaveBeenCalledTimes(2);
   });
 
   test('ignore a freed page that imitates the row', async () => {
@@ -141,6 +141,7 @@ describe.skipIf(process.platform === 'win32')('mapped rows', () => {
     const freed = pageOf(childAt(root, nodeOffset(root, 0)));
     freed.copy(pageOf(lastPage + 1));
     root.writeUIntLE(lastPage + 1, nodeOffset(root, 0), 6);
+    for (const page of [root, pageOf(lastPage + 1)]) page.writeBigUInt64LE(transaction + 1n, 8);
     freed.write('forged', freed.indexOf(valueOfRow(0)));
     const next = pageOf(offset === 0 ? 1 : 0);
     bytes.copy(next, 48, offset + 48, offset + 160);
@@ -166,6 +167,7 @@ describe.skipIf(process.platform === 'win32')('mapped rows', () => {
         const at = pageSize * random.below(Math.floor(sizeBytes / pageSize)) + random.below(400) - 240;
         if (at >= 2 * pageSize || round % 10 === 1) file.bytes[at] = random.below(256);
       }
+      if (rows.startBatch(60)) for (const i of upTo(60)) rows.copy(i, 17, 300, Buffer.alloc(400), 9);
       for (const i of upTo(60)) if (rows.get(keyOf(i), i) !== undefined) foundCount++;
     }
     expect(foundCount).toBeGreaterThan(1_000);

@@ -201,14 +201,9 @@ function outOfOrder(at: number, { bytes, at: from, end }: ByteRange): Fault {
  * node of a branch sorts before all keys.
  */
 export function lastUpTo(page: Buffer, key: Buffer): number {
-  const index = indexUpTo(page, key);
-  return index < 0 ? -1 : nodeOffset(page, index);
-}
-
-/** Like {@link lastUpTo}, but returns the node's index. */
-export function indexUpTo(page: Buffer, key: Buffer): number {
   const first = kindOf(page) === PageKind.branch ? 1 : 0;
-  return binarySearch(first, nodeCount(page), (i) => compareKey(page, nodeOffset(page, i), key) > 0) - 1;
+  const above = binarySearch(first, nodeCount(page), (i) => compareKey(page, nodeOffset(page, i), key) > 0);
+  return above === 0 ? -1 : nodeOffset(page, above - 1);
 }
 
 /** Compares a node's key with `key`. Returns a negative number, zero or a positive number. */
