@@ -53,6 +53,7 @@ test('runs with a fractional count and an infinite progress interval', async () 
 
 test.each([
   [{ tuning: { memory: 512 } }, 'tuning has no option "memory"; it is called memoryBudgetBytes'],
+  [{ tuning: { rowCacheBytes: 0 } }, 'tuning has no option "rowCacheBytes"'],
   [{ memoryBudgetBytes: 512 }, 'open has no option "memoryBudgetBytes"; it belongs in tuning'],
   [{ tuning: { quotaBackendBytes: false } }, 'quotaBackendBytes must be a number, not false'],
   [
