@@ -19,12 +19,14 @@ function readFrom({ isCold = false, isConfirmed = true, isLearner = false, onRow
     rowBytesOf: () => bytes.length,
     modRevisionOf: () => 1,
     countCached: () => {},
-    borrowRecordOf: () => {
-      onRow();
-      rowCount++;
-      store.diskReads += Number(isCold);
-      return { bytes, at: 0, end: bytes.length };
-    },
+    borrowRecordsOf: () => ({
+      next: () => {
+        onRow();
+        rowCount++;
+        store.diskReads += Number(isCold);
+        return { bytes, at: 0, end: bytes.length };
+      },
+    }),
   };
   const counter = ({ labels }: { labels: { result: string } }) => ({ add: () => counted.push(labels.result) });
   const page = new MemberStore({
