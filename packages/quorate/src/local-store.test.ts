@@ -186,6 +186,11 @@ describe('the path of a read', () => {
         ),
       { served: 3 },
     ],
+    [
+      'prefetch',
+      () => atomically(space, ({ json }) => json.get('n/1000'), { prefetch: keys.slice(0, 3) }),
+      { served: 1 },
+    ],
     ['a range of too many keys', () => space.kv.get('n/', { prefix: true }), { large: 1 }],
     ['a range of too many bytes', () => space.text.map('large/'), { large: 1 }],
     ['an empty key', () => expect(db.text.get('')).rejects.toMatchObject({ code: 'emptyKey' }), { invalid: 1 }],

@@ -2,12 +2,11 @@
 import { type Key, keyToBytes } from '@quorate/base';
 import type { KeyValue, TxnResponse } from '@quorate/proto';
 import type { CallOptions } from '../calls/call-options.ts';
-import { op } from '../kv/txn.ts';
 import { defaultPageKeys, PageCursor, type PageOptions } from '../space/pages.ts';
 import { isCompacted } from '../space/range-follower.ts';
 import type { HeldRevision } from '../space/revision-hold.ts';
 import type { Space } from '../space/space.ts';
-import { MultiKeyReader } from './get-many.ts';
+import { MultiKeyReader, readKeys } from './get-many.ts';
 
 /** Keys read at a single revision. */
 export interface Snapshot {
@@ -38,8 +37,13 @@ export const emptySnapshot: Snapshot = { revision: 0, pairs: new Map() };
 /** Reads the keys in one request. */
 export async function fetchSnapshot(space: Space, keys: readonly Key[], call: CallOptions): Promise<Snapshot> {
   if (keys.length === 0) return emptySnapshot;
-  const response = await space.kv.txn({ success: keys.map((key) => op.get(keyToBytes(key))) }, call);
-  return snapshotOf(keys, response);
+  const { header, kvs } = await readKeys(
+    space,
+    keys.map((key) => keyToBytes(key)),
+    0,
+    call,
+  );
+  return { revision: header.revision, pairs: new Map(keys.map((key, i) => [key, kvs[i]])) };
 }
 
 export function snapshotOf(keys: readonly Key[], { header, responses }: TxnResponse): Snapshot {
