@@ -113,7 +113,7 @@ test.for(['its own ttl', 'an earlier write', 'an earlier read'])(
   },
 );
 
-test('an embedded handle reads a permanent item with a plain get, which its read cache can serve', async () => {
+test('an embedded handle reads a permanent item with a plain get, which needs no request', async () => {
   const db = new TimedCluster().client();
   const isEmbedded = vi.spyOn(callerAccess, 'isEmbedded').mockReturnValue(true);
   onTestFinished(() => isEmbedded.mockRestore());

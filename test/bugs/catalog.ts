@@ -7,6 +7,7 @@ import { budget } from './catalog/budget.ts';
 import { client } from './catalog/client.ts';
 import { collections } from './catalog/collections.ts';
 import { deduplication } from './catalog/deduplication.ts';
+import { directReads } from './catalog/direct-reads.ts';
 import { fleet } from './catalog/fleet.ts';
 import { include } from './catalog/include.ts';
 import { independent } from './catalog/independent.ts';
@@ -15,7 +16,6 @@ import { log } from './catalog/log.ts';
 import { membership } from './catalog/membership.ts';
 import { quota } from './catalog/quota.ts';
 import { raft } from './catalog/raft.ts';
-import { readCache } from './catalog/read-cache.ts';
 import { readLeases } from './catalog/read-leases.ts';
 import { reads } from './catalog/reads.ts';
 import { recipes } from './catalog/recipes.ts';
@@ -44,7 +44,7 @@ export const areas: ReadonlyMap<string, readonly Bug[]> = new Map(
     budget,
     deduplication,
     fleet,
-    'read-cache': readCache,
+    'direct-reads': directReads,
     'row-places': rowPlaces,
     'read-leases': readLeases,
     recipes,

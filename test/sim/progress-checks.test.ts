@@ -20,7 +20,7 @@ import { Startup } from '@quorate/formation';
 import { KeyValue, RangeResponse, ResponseHeader, services } from '@quorate/proto';
 import type { Quorate } from '@quorate/quorate/internal';
 import { Queue } from '@quorate/recipes/queue';
-import { type Member, ReadCache } from '@quorate/server';
+import { DirectReader, type Member } from '@quorate/server';
 import { appsOf, SimCluster, type SimMember } from '@quorate/sim';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
 import { afterEach, describe, expect, type MockInstance, test, vi } from 'vitest';
@@ -75,8 +75,10 @@ const workloadCases: Record<string, Case[]> = {
       afterRanges(({ state }) => vi.spyOn(state.members, 'hasLocalReads').mockReturnValueOnce(false)),
       3,
     ],
-    [/waiting for a local read on m1, and a cache hit/, () => vi.spyOn(ReadCache.prototype, 'store').mockReturnValue()],
-    [/stale read: m1 returned a corrupt value/, corruptCachedValues],
+    [
+      /waiting for a local read on m1, and a direct read/,
+      () => vi.spyOn(DirectReader.prototype, 'read').mockReturnValue(undefined),
+    ],
   ],
   membership: [
     [/waiting for a leader/, (cluster) => override(cluster, 'leader', () => undefined)],
@@ -301,14 +303,6 @@ function delayReads({ requests, scheduler }: SimCluster): void {
     if (method.path !== range.path && method.path !== txn.path) return stream(host, method, ...rest);
     return scheduler.after(1, () => stream(host, method, ...rest)).cancel;
   };
-}
-
-function corruptCachedValues(): void {
-  const { store } = ReadCache.prototype;
-  vi.spyOn(ReadCache.prototype, 'store').mockImplementation(function (this: ReadCache, ...args) {
-    args[3].kvs[0]?.value.fill(0);
-    store.apply(this, args);
-  });
 }
 
 /** Lets `change` modify each range response, including those that bypass `requests.send`. */

@@ -1,7 +1,7 @@
 /**
  * Three applications with embedded members mostly read, in process and over gRPC, while they are
  * killed, paused and partitioned. Porcupine must accept their history, by default, with local reads,
- * and with threads whose applications serve most reads from their read caches.
+ * and with threads whose applications make mostly direct reads.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { needs, scaled } from '@quorate/base/testing';
@@ -23,11 +23,11 @@ const durationMs = 1_000 * scaled(120);
 const options = { ...needs(porcupineProgram), timeout: durationMs + 300_000 };
 const scrapeEveryMs = 200;
 
-const modes = ['by default', 'with local reads', 'with threads and cache hits'] as const;
+const modes = ['by default', 'with local reads', 'with threads and direct reads'] as const;
 
 test.for(modes)('reads are linearizable under faults %s', options, async (mode) => {
   const isLocal = mode !== 'by default';
-  const isCached = mode === 'with threads and cache hits';
+  const isCached = mode === 'with threads and direct reads';
   const cluster = await FaultInjectedCluster.start(freshRandom(), {
     program,
     programFlags: isCached ? ['--thread', '--cached'] : [],

@@ -7,7 +7,7 @@ import type { Setup } from './suite.ts';
 
 /** The size of the store for writes, cached gets and some of the lists. */
 export const smallKeyCount = 100_000;
-/** With this many keys, nearly all gets miss the read cache. */
+/** With this many keys, hardly any get repeats a recent one. */
 export const largeKeyCount = 1_000_000;
 
 type Line = readonly [title: string, rowName: string, keyCount: number];

@@ -40,8 +40,8 @@ export class MovableChannel implements Channel {
     return this.target?.inProcess;
   }
 
-  get readCache(): Channel['readCache'] {
-    return this.target?.readCache;
+  get directReader(): Channel['directReader'] {
+    return this.target?.directReader;
   }
 
   async connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {

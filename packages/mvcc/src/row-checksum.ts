@@ -70,6 +70,11 @@ export class RowReader {
     return record;
   }
 
+  /** Returns whether `row` is the intact row of a version that is not a tombstone. */
+  isIntact(main: number, sub: number, row: Buffer): boolean {
+    return row.length >= checksumBytes && row.readUInt32BE(0) === this.#sum(main, sub, false, recordOf(row));
+  }
+
   #check(main: number, sub: number, tombstone: boolean, record: Buffer, stored: number): void {
     const computed = this.#sum(main, sub, tombstone, record);
     if (stored === computed) return;

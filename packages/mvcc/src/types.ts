@@ -193,6 +193,8 @@ export interface Change {
   readonly modRevision: number;
   /** Position among the changes of its revision, from 0. */
   readonly sub: number;
+  /** Whether a put creates its key. Only the changes that a {@link ChangeListener} gets have it. */
+  readonly isCreation?: boolean;
 }
 
 /**

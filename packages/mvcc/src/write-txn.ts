@@ -54,13 +54,15 @@ class StagedChange implements RowChange {
   readonly row: Buffer;
   readonly modRevision: number;
   readonly sub: number;
+  readonly isCreation: boolean;
 
-  constructor(type: 'put' | 'delete', key: Key, row: Buffer, modRevision: number, sub: number) {
+  constructor(type: 'put' | 'delete', key: Key, row: Buffer, modRevision: number, sub: number, isCreation = false) {
     this.type = type;
     this.key = key;
     this.row = row;
     this.modRevision = modRevision;
     this.sub = sub;
+    this.isCreation = isCreation;
   }
 
   get record(): Buffer {
@@ -174,7 +176,7 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     const version = versions.version(id);
     const row = rows.encodePut(sub, { key, createRevision, modRevision, version, value, lease });
     index.setSizeBytes(id, row.length);
-    this.stage(new StagedChange('put', key, row, modRevision, sub));
+    this.stage(new StagedChange('put', key, row, modRevision, sub, version === 1));
     this.moveLease(key, lease);
     metrics.puts.add();
     metrics.putBytes += key.length + value.length;

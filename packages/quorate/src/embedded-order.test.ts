@@ -1,8 +1,8 @@
-/** The order in which an embedded member completes calls, on which unit tests rely, with and without cache hits. */
+/** The order in which an embedded member completes calls, on which unit tests rely, with and without direct reads. */
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { open, type ValueSpace } from './index.ts';
-import { untilAttachedHit, untilHit, withClientPort } from './testing/cache-hits.ts';
+import { untilHit, withClientPort } from './testing/cache-hits.ts';
 import { type OpenHandle, openHandle } from './testing/handles.ts';
 
 describe.each([
@@ -28,8 +28,7 @@ describe.each([
 
   /** Reads a key until it is a hit, in the cases with cached keys. */
   async function warm(text: ValueSpace['text'], key: string): Promise<void> {
-    const until = cachingKind === 'shared non-owner' ? untilAttachedHit : untilHit;
-    if (caching !== undefined) await until(caching.member, () => text.get(key));
+    if (caching !== undefined) await untilHit(caching.member, () => text.get(key));
   }
 
   // A thread or a socket delivers responses and events in batches, so this order does not hold with one.

@@ -15,7 +15,7 @@ import type { OpenOptions } from './options.ts';
 import type { Quorate } from './quorate.ts';
 import type { Platform } from './replicas/platform.ts';
 import { ThreadChannel } from './replicas/thread/thread-channel.ts';
-import { untilHit, withClientPort } from './testing/cache-hits.ts';
+import { scrape, untilHit, withClientPort } from './testing/cache-hits.ts';
 import { sourcePlatform } from './testing/source-thread.ts';
 
 function newDirectory(): string {
@@ -43,18 +43,16 @@ async function startMeasured(
   return { db: await start({ ...nodePlatform, adaptMember }), memory };
 }
 
-test('the read cache takes 1/64 of the limit, and a record 1/64 of that', async () => {
+test('a direct read takes up to 1/256 of the limit, and the key table up to 1/16', async () => {
   const platform = await sourcePlatform(newDirectory());
-  const db = await start(platform, {
-    ...withClientPort,
-    thread: true,
-    tuning: { memoryBudgetBytes: 64 * 64 * 50_000 },
-  });
-  const values = ['x'.repeat(49_900), 'x'.repeat(50_000)];
+  const memoryBudgetBytes = 256 * 500_000;
+  const db = await start(platform, { ...withClientPort, thread: true, tuning: { memoryBudgetBytes } });
+  const values = ['x'.repeat(499_000), 'x'.repeat(500_000)];
   await db.text.putAll(values.map((value, i) => [`key ${i}`, value] as const));
   await untilHit(db, () => db.text.get('key 0'));
-  // Only the first of the two gets is a hit.
-  expect(await untilHit(db, () => Promise.all([db.text.get('key 0'), db.text.get('key 1')]), 1)).toEqual(values);
+  expect(await untilHit(db, async () => [await db.text.get('key 0'), await db.text.get('key 1')], 1)).toEqual(values);
+  const sizeBytes = (await scrape(db))('quorate_key_table_bytes');
+  expect([sizeBytes > memoryBudgetBytes / 64, sizeBytes < memoryBudgetBytes / 16]).toEqual([true, true]);
 });
 
 test.for([false, true])('a long list is complete and in order, with thread: %s', async (thread) => {

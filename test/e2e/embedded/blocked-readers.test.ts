@@ -1,6 +1,6 @@
 /**
  * Processes whose event loops are blocked while their shared directory changes owners must not read
- * from their old caches. `QUORATE_SCALE=7` runs 56 takeovers.
+ * old values. `QUORATE_SCALE=7` runs 70 takeovers.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -28,7 +28,7 @@ type Change = (dataDir: string, owner: Program) => Promise<void>;
 
 const released = releasedBuild(previousRelease.commit);
 const ownerSource = `
-  import { open } from 'quorate';
+  const { open } = await import(process.argv[2]);
   const db = await open({ ...JSON.parse(process.argv[1]), shared: true });
   await db.text.put('key', 'old');
   console.log('ready');
@@ -103,31 +103,49 @@ async function restore(dataDir: string): Promise<void> {
   rmSync(restored, { recursive: true });
 }
 
+/** Puts another store into the directory, which has the key at the same revision. */
+async function replace(dataDir: string): Promise<void> {
+  await write({ dataDir: `${dataDir}.other`, shared: true });
+  for (const name of readdirSync(dataDir)) rmSync(join(dataDir, name), { recursive: true });
+  for (const name of readdirSync(`${dataDir}.other`)) renameSync(join(`${dataDir}.other`, name), join(dataDir, name));
+}
+
 const writeWithPrevious = (shared: boolean) => async (dataDir: string) =>
   write({ dataDir, shared }, await released!.load<typeof quorate>('quorate'));
 
-const changes: [string, Change, { readonly thread?: true; readonly needsRelease?: true }][] = [
+const changes: [
+  string,
+  Change,
+  { readonly thread?: true; readonly needsRelease?: true; readonly isPrevious?: true },
+][] = [
   ['a kill and a takeover', afterKill((dataDir) => write({ dataDir, shared: true })), { thread: true }],
   ['a pause', afterPause('SIGCONT'), { thread: true }],
   ['a pause, a kill and a takeover', afterPause('SIGKILL'), {}],
   ['a kill and an unshared open', afterKill((dataDir) => write({ dataDir })), {}],
   ['a kill and kvd', afterKill(writeWithKvd), {}],
+  ['a kill and another history with the same revisions', afterKill(replace), {}],
   ['a kill and a restore', afterKill(restore), {}],
   ['a kill and a takeover by the previous release', afterKill(writeWithPrevious(true)), { needsRelease: true }],
   ['a kill and an unshared open by the previous release', afterKill(writeWithPrevious(false)), { needsRelease: true }],
+  [
+    'a kill and a takeover from the previous release, which they run too',
+    afterKill((dataDir) => write({ dataDir, shared: true })),
+    { needsRelease: true, isPrevious: true },
+  ],
 ];
 
 test.for(Array.from({ length: scaled(1) }, () => changes).flat())(
   'blocked readers get the new value after %s',
-  async ([, change, { thread, needsRelease }], { skip }) => {
+  async ([, change, { thread, needsRelease, isPrevious }], { skip }) => {
     if (needsRelease === true && released === undefined) skip('the git history lacks the previous release');
     const parent = mkdtempSync(join(tmpdir(), 'quorate-blocked-'));
     const [dataDir, resumeFile] = [join(parent, 'data'), join(parent, 'resume')];
-    const owner = start(['--input-type=module', '-e', ownerSource, JSON.stringify({ dataDir, thread })]);
+    const library = isPrevious ? released!.library : 'quorate';
+    const owner = start(['--input-type=module', '-e', ownerSource, JSON.stringify({ dataDir, thread }), library]);
     onTestFinished(() => owner.kill().then(() => rmSync(parent, { recursive: true })));
     const nextLines = (): Promise<unknown> => Promise.all(readers.map((reader) => reader.nextLine()));
     expect(await owner.nextLine()).toBe('ready');
-    for (const { child } of readers) child.stdin!.write(`${JSON.stringify({ dataDir, resumeFile })}\n`);
+    for (const { child } of readers) child.stdin!.write(`${JSON.stringify({ dataDir, resumeFile, library })}\n`);
     expect(await nextLines()).toEqual(['blocked', 'blocked']);
 
     await change(dataDir, owner).finally(() => writeFileSync(resumeFile, ''));

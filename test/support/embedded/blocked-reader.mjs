@@ -1,7 +1,7 @@
 /**
- * Attaches to a shared directory, caches a key, and reads it again after blocking its event loop
+ * Attaches to a shared directory, reads a key without a request, and reads it again after blocking its event loop
  * until a file exists. Its clocks stand still while it is blocked, so that its read lease cannot
- * hide a stale cache, however long a takeover takes.
+ * hide a stale read, however long a takeover takes.
  */
 import { existsSync, writeSync } from 'node:fs';
 import { createInterface } from 'node:readline';
@@ -12,7 +12,6 @@ const [monotonicMs, wallMs] = [clocks.now.bind(performance), Date.now];
 let blockedMs = 0;
 clocks.now = () => monotonicMs() - blockedMs;
 Date.now = () => wallMs() - Math.floor(blockedMs);
-const { open } = await import('quorate');
 const silent = { debug() {}, info() {}, warn() {}, error: console.error };
 
 /** Only a hit resolves without an event loop iteration. */
@@ -35,7 +34,8 @@ function blockUntil(file) {
 }
 
 for await (const line of createInterface({ input: process.stdin })) {
-  const { dataDir, resumeFile } = JSON.parse(line);
+  const { dataDir, resumeFile, library } = JSON.parse(line);
+  const { open } = await import(library);
   const db = await open({ dataDir, shared: true, logger: silent });
   while (!(await isHit(db))) await sleep(10);
   blockUntil(resumeFile);

@@ -7,8 +7,8 @@
  * appends to `<data directory>.acknowledged`. SIGUSR2 makes it call `process.exit`, and SIGHUP
  * blocks its event loop.
  *
- * With `--cached`, most of its reads can hit the read cache, and it changes keys in every way that
- * the cache must notice.
+ * With `--cached`, most of its reads can be direct, and it changes keys in every way that
+ * the key table must notice.
  */
 import { openSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';

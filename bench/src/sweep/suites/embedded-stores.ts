@@ -11,7 +11,7 @@ type Result<Value> = Value | Promise<Value>;
 /** Each method may be synchronous. A write is on disk once it has returned or resolved. */
 export interface Store {
   get(key: string): unknown;
-  /** Bypasses a member's read cache. */
+  /** Reads a whole response, which is never a direct read. */
   getUncached(key: string): unknown;
   put(key: string, text: string): unknown;
   putAll(entries: Entry<string>[]): unknown;

@@ -88,7 +88,7 @@ export const embedded: Suite<Loaded> = {
   async open(options) {
     const [store, data] = [await openStore(options), new Data(options)];
     await data.load(store.putAll);
-    // Puts pay for invalidating the read cache only after the first get.
+    // Puts pay for updating the key table only after the first get.
     await store.get(data.key());
     return { store, data };
   },
@@ -101,7 +101,7 @@ type Get = (store: Store, key: string) => unknown;
 function hotGet(call: string, among: number, get: Get): RepeatedRow<Loaded> {
   return {
     name: `${call}, ${count(among)} hot keys`,
-    // After a suspension, a read cache keeps nothing until it has renewed its lease, so one pass would leave misses.
+    // Direct reads begin only once the member has built its key table, so one pass would leave cold keys.
     async setUp({ store, data }) {
       for (let at = 0; at < 3 * among; at += 100)
         await Promise.all(listOf(100, (i) => get(store, data.keys[(at + i) % among]!)));

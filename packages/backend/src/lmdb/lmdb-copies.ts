@@ -83,11 +83,16 @@ export class LmdbCopies implements Copies {
     }
     // The last close of the old file frees its space, which is slow. Hold a handle so that this
     // happens in the thread pool.
-    const old = await attempt('open', path, () => open(path, 'r'));
+    const old = await attempt('open', path, () => open(path, 'r+'));
     await renameStore(copyPath, path);
     made.points.goLive();
     onInstalled(made.engine);
-    return () => old.close();
+    return async () => {
+      // A frozen direct reader may still have the file open. A hard link, as in a backup, keeps its content.
+      const stats = await old.stat().catch(() => undefined);
+      if (stats?.nlink === 0) await old.truncate().catch(() => {});
+      await old.close();
+    };
   }
 
   async discard(copy: Engine): Promise<void> {

@@ -34,7 +34,6 @@ export class Call implements WaitLimits, Departure, AttemptListener {
   isRead = false;
   isValuesOnly = false;
   isBoundedPage = false;
-  discardsBytes = false;
   /** The endpoint that the caller chose, if any. */
   only: Dialer | undefined = undefined;
   /** Set for a write that may get a request ID. */

@@ -14,27 +14,25 @@ export const valuesOnlyHeader = 'quorate-values-only';
 /** A symbol, so that the mark is not an option that applications can set. */
 const mark: unique symbol = Symbol('values only');
 
-/** Whether the bytes of the values can reach the application, or are only decoded. */
-type Mark = 'kept' | 'decoded';
-type MarkedOptions = CallOptions & { readonly [mark]?: Mark };
+type MarkedOptions = CallOptions & { readonly [mark]?: true };
 
-const onlyMark: Readonly<Record<Mark, MarkedOptions>> = { kept: { [mark]: 'kept' }, decoded: { [mark]: 'decoded' } };
+const onlyMark: MarkedOptions = { [mark]: true };
 
 /** Returns parsed call options with the mark. */
-export function valuesOnly(call: CallOptions = noOptions, bytes: Mark = 'kept'): CallOptions {
-  if (call === noOptions) return onlyMark[bytes];
+export function valuesOnly(call: CallOptions = noOptions): CallOptions {
+  if (call === noOptions) return onlyMark;
   // A spread with a symbol key takes 2 µs.
   const { timeoutMs, signal, retry, endpoint, requireLeader } = call;
-  return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: bytes } as MarkedOptions;
+  return { timeoutMs, signal, retry, endpoint, requireLeader, [mark]: true } as MarkedOptions;
 }
 
 /** Returns the options of a call that need parsing, which the mark alone does not. */
 export function withoutMark(call: CallOptions): CallOptions {
-  return call === onlyMark.decoded || call === onlyMark.kept ? noOptions : call;
+  return call === onlyMark ? noOptions : call;
 }
 
-export function markOf(call: MarkedOptions | null): Mark | undefined {
-  return call?.[mark];
+export function isValuesOnly(call: MarkedOptions | null): boolean {
+  return call?.[mark] !== undefined;
 }
 
 /** Returns the metadata of a marked call. */

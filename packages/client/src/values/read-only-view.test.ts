@@ -1,7 +1,7 @@
 /** Tests `atomically` with `readOnly`. */
 import { sleep } from '@quorate/base';
 import { expect, test } from 'vitest';
-import { markOf } from '../calls/values-only.ts';
+import { isValuesOnly } from '../calls/values-only.ts';
 import { op } from '../kv/txn.ts';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import type { AtomicTransaction } from './atomic.ts';
@@ -44,14 +44,14 @@ test('sends no commit, and no read whose revision may be stale', async () => {
   const unary = client.unary.bind(client);
   const marks: unknown[] = [];
   client.unary = (method, request, call) => {
-    marks.push(markOf(call ?? null));
+    marks.push(isValuesOnly(call ?? null));
     return unary(method, request, call);
   };
   await atomically(client, ({ json }) => json.get('k/0'), { readOnly });
   await atomically(client, ({ json }) => json.getMany(keys), { readOnly });
   await atomically(client, ({ json }) => json.map('k/'), { readOnly });
   await atomically(client, ({ json }) => json.get('k/0'), { readOnly, prefetch: keys });
-  expect(marks).toEqual([undefined, undefined, undefined, undefined]);
+  expect(marks).toEqual([false, false, false, false]);
 });
 
 test.each<[string, (atomic: AtomicTransaction) => void]>([

@@ -1,24 +1,16 @@
-/** Repeated gets behave the same on every kind of handle, whether or not the read cache serves them. */
+/** Repeated gets behave the same on every kind of handle, whether or not they need a request. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { testScale } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { atomically, type Bytes, Client, ClosedError, compare, op } from '../index.ts';
-import {
-  hitCountOf,
-  hitsSeries,
-  scrape,
-  servedSeries,
-  untilAttachedHit,
-  untilHit,
-  withClientPort,
-} from '../testing/cache-hits.ts';
+import { hitCountOf, hitsSeries, scrape, servedSeries, untilHit, withClientPort } from '../testing/cache-hits.ts';
 import { type Handle, type HandleKind, handleKinds, type OpenHandle, openHandle } from '../testing/handles.ts';
 
-/** The smaller runs on other versions of Node.js cover only the cache with and without a thread. */
+/** The smaller runs on other versions of Node.js cover only the plain handle with and without a thread. */
 const kinds: readonly HandleKind[] =
   testScale < 1 ? ['plain', 'thread'] : [...handleKinds, 'fleet replica with a seat', 'lease holder with a thread'];
-const kindsWithoutCache: readonly HandleKind[] = ['fleet replica without a seat', 'Client'];
+const remoteKinds: readonly HandleKind[] = ['fleet replica without a seat', 'Client'];
 const eventually = { timeout: 30_000 };
 /** Allows leases of one second. */
 const tuning = { heartbeatMs: 60, electionMs: 600 };
@@ -30,10 +22,9 @@ beforeAll(async () => {
 });
 afterAll(() => Promise.all([...handles.values()].map((handle) => handle.dispose())));
 
-/** Returns the result of a repeated `read`, which has `getCount` hits and `missCount` misses if the handle has a cache. */
-async function repeated<T>(kind: HandleKind, read: () => Promise<T>, getCount = 1, missCount = 0): Promise<T> {
-  if (kind === 'shared non-owner') return untilAttachedHit(handles.get(kind)!.member, read, missCount);
-  if (!kindsWithoutCache.includes(kind)) return untilHit(handles.get(kind)!.member, read, getCount);
+/** Returns the result of a repeated `read`, which makes no request if the handle has a member on its host. */
+async function repeated<T>(kind: HandleKind, read: () => Promise<T>): Promise<T> {
+  if (!remoteKinds.includes(kind)) return untilHit(handles.get(kind)!.member, read);
   await read();
   await read();
   return read();
@@ -56,8 +47,8 @@ test('no handle returns a key after its lease has expired', async () => {
 });
 
 describe.each(kinds)('%s', (kind) => {
-  const hasCache = !kindsWithoutCache.includes(kind);
-  const hasLocalStore = hasCache && !kind.endsWith('thread') && kind !== 'shared non-owner';
+  const hasHits = !remoteKinds.includes(kind);
+  const hasLocalStore = hasHits && !kind.endsWith('thread') && kind !== 'shared non-owner';
   let db: Handle;
   let member: OpenHandle['member'];
   let other: Client;
@@ -114,32 +105,29 @@ describe.each(kinds)('%s', (kind) => {
   test('keeps namespaces apart, and sees writes from outside them', async () => {
     const read = () => Promise.all([db.namespace('a/'), db.namespace('b/'), db].map(({ text }) => text.get('k')));
     await db.text.putAll(Object.entries({ 'a/k': 'a', 'b/k': 'b', k: 'root' }));
-    expect(await repeated(kind, read, 3)).toEqual(['a', 'b', 'root']);
+    expect(await repeated(kind, read)).toEqual(['a', 'b', 'root']);
     await db.text.put('a/k', 'new');
     expect(await read()).toEqual(['new', 'b', 'root']);
   });
 
   test('returns the changes of binary and long keys', async () => {
-    const cacheable = [Buffer.of(0), Buffer.of(0xff, 0xfe), 'ключ', ...[127, 128, 16_383].map((n) => 'k'.repeat(n))];
-    const keys = [...cacheable, ...[16_384, 16_385, 40_000].map((n) => 'k'.repeat(n))];
+    const long = [127, 128, 16_383, 16_384, 16_385, 40_000].map((n) => 'k'.repeat(n));
+    const keys = [Buffer.of(0), Buffer.of(0xff, 0xfe), 'ключ', ...long];
     const read = () => Promise.all(keys.map((key) => db.text.get(key)));
     for (const version of ['old', 'new']) {
       const values = keys.map((_, i) => `${version} ${i}`);
       await Promise.all(keys.map((key, i) => db.text.put(key, values[i]!)));
-      expect([await read(), await repeated(kind, read, (hasLocalStore ? keys : cacheable).length, 3)]).toEqual([
-        values,
-        values,
-      ]);
+      expect([await read(), await repeated(kind, read)]).toEqual([values, values]);
     }
   });
 
-  test('returns a value that has grown too large to cache', async () => {
+  test('returns a value that has grown large', async () => {
     const large = 'x'.repeat(300_000);
     await db.text.putAll(Object.entries({ growing: 'small', small: 'small' }));
     const read = () => Promise.all([db.text.get('growing'), db.text.get('small')]);
-    expect(await repeated(kind, read, 2)).toEqual(['small', 'small']);
+    expect(await repeated(kind, read)).toEqual(['small', 'small']);
     await db.text.put('growing', large);
-    expect(await repeated(kind, read, hasLocalStore ? 2 : 1, 1)).toEqual([large, 'small']);
+    expect(await repeated(kind, read)).toEqual([large, 'small']);
   });
 
   test('lets the caller overwrite the key that it passed and the value that it got', async () => {
@@ -154,7 +142,7 @@ describe.each(kinds)('%s', (kind) => {
         return text;
       });
     };
-    expect([await repeated(kind, read, 2), await read()].flat()).toEqual(Array(4).fill('value'));
+    expect([await repeated(kind, read), await read()].flat()).toEqual(Array(4).fill('value'));
   });
 
   if (kind.endsWith('thread')) {
@@ -167,12 +155,12 @@ describe.each(kinds)('%s', (kind) => {
           return [String(Buffer.from(moved)), value!.length];
         });
       };
-      expect([await repeated(kind, read, 2), await read()].flat()).toEqual(Array(4).fill(['value', 0]));
+      expect([await repeated(kind, read), await read()].flat()).toEqual(Array(4).fill(['value', 0]));
     });
   }
 
-  // With a cache, some of 300 gets have to wait for the event loop.
-  const manyGets = hasCache ? 300 : 2;
+  // With hits, some of 300 gets have to wait for the event loop.
+  const manyGets = hasHits ? 300 : 2;
 
   test('rejects gets that are aborted right after the call', async () => {
     await repeatedGet('aborted');
@@ -182,7 +170,7 @@ describe.each(kinds)('%s', (kind) => {
       controller.abort('superseded');
       return reading.catch((reason: unknown) => reason);
     };
-    const reasons = await repeated(kind, () => Promise.all(Array.from({ length: manyGets }, read)), manyGets);
+    const reasons = await repeated(kind, () => Promise.all(Array.from({ length: manyGets }, read)));
     expect(new Set(reasons)).toEqual(new Set(['superseded']));
   });
 
@@ -200,7 +188,7 @@ describe.each(kinds)('%s', (kind) => {
       return [...events];
     };
     const method = 'etcdserverpb.KV/Range';
-    const isEmbedded = hasCache && kind !== 'shared non-owner';
+    const isEmbedded = hasHits && kind !== 'shared non-owner';
     expect(await repeated(kind, read)).toEqual(phases.map((phase) => ({ phase, method, isEmbedded })));
   });
 
@@ -227,8 +215,11 @@ describe.each(kinds)('%s', (kind) => {
         hits,
       ];
       const increases = async (): Promise<Record<string, number>> => {
+        // A thread reports its reads with the next renewal.
+        await sleep(hasLocalStore ? 0 : 250);
         const before = await scrape(member);
         for (let i = 0; i < 50; i++) await db.text.get('counted');
+        await sleep(hasLocalStore ? 0 : 250);
         const after = await scrape(member);
         return Object.fromEntries(series.map((name) => [name, after(name) - before(name)]));
       };
@@ -241,7 +232,7 @@ describe.each(kinds)('%s', (kind) => {
     });
   }
 
-  if (!hasCache) {
+  if (!hasHits) {
     test('has no hits', async () => {
       await repeatedGet('uncached');
       expect(await hitCountOf(member)).toBe(0);

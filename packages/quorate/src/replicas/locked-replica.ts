@@ -29,6 +29,7 @@ export function replicaStarter(
     return ThreadReplica.start({
       ...context,
       clock: platform.clock,
+      tableSource: context.storage.tableSource,
       memoryLimitBytes,
       startThread: (listener) => startThread(context.storage, startup, listener),
     });

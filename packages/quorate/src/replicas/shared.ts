@@ -2,7 +2,6 @@
 import nodeProcess from 'node:process';
 import type { Replica } from '@quorate/fleet';
 import { rememberedNames } from '@quorate/formation';
-import { readCacheBytesOf } from '@quorate/server';
 import { type DurableOptions, memberConfigOf } from '../options.ts';
 import { DirectoryOwner } from './directory-owner.ts';
 import type { ReplicaContext } from './platform.ts';
@@ -30,8 +29,7 @@ export async function startShared(
   );
   const reporting = { logger, notices, broken, onFatal, onWait };
   const comparison = { settings, requiredSettings, secretSettings };
-  const readCacheBytes = readCacheBytesOf(platform.memoryLimitBytes?.(options));
-  return SharedReplica.start({ ...reporting, ...comparison, clock: platform.clock, directory, readCacheBytes }, stop);
+  return SharedReplica.start({ ...reporting, ...comparison, clock: platform.clock, directory }, stop);
 }
 
 /** Starts the replica of a directory that this process has locked, and serves it to the others. */
@@ -50,12 +48,12 @@ export function startOwner(
     isLeaving,
     watchLoop: () => (options.thread === true ? undefined : platform.watchOwnerLoop?.(logs.notices)),
     listen: (methods) => storage.listen!(methods, logs),
-    startReplica: (isLeavingNow, observer) => {
+    startReplica: (isLeavingNow, onOwnerWait) => {
       const onWait: ReplicaContext['onWait'] = (obstacle) => {
         context.onWait(obstacle);
-        observer.onWait(obstacle);
+        onOwnerWait(obstacle);
       };
-      return start({ ...context, isLeaving: isLeavingNow, onWait, onCacheHost: observer.onCacheHost });
+      return start({ ...context, isLeaving: isLeavingNow, onWait });
     },
   });
 }

@@ -1,4 +1,4 @@
-/** Observes the read cache through a member's metrics. Any get may miss on a stalled host, so tests retry until one hits. */
+/** Observes which reads need a request. Any may on a stalled host, so tests retry until one does not, which is a hit. */
 import { once } from 'node:events';
 import { get } from 'node:http';
 import { text } from 'node:stream/consumers';
@@ -18,36 +18,28 @@ export async function scrape(member: Quorate): Promise<(series: string) => numbe
   return (series) => Number.parseFloat(page.split(`\n${series} `)[1] ?? '0');
 }
 
-/** Returns the reads that needed no request, because of the read cache or the local store. */
+/** Returns the reads that needed no request, because they were direct or local. */
 export async function hitCountOf(member: Quorate): Promise<number> {
   const lookUp = await scrape(member);
   return lookUp(hitsSeries) + lookUp(servedSeries);
 }
 
-/** Returns the range requests that reached the member. Unlike its hits, an attached process's misses count immediately. */
+/** Returns the range requests that reached the member. Unlike direct reads, they count immediately. */
 export async function missCountOf(member: Quorate): Promise<number> {
   const lookUp = await scrape(member);
-  return lookUp('etcd_server_range_duration_seconds_count{success="true"}') - lookUp(hitsSeries);
+  const rangeCount = lookUp('etcd_server_range_duration_seconds_count{success="true"}');
+  return rangeCount - lookUp(hitsSeries) - lookUp(servedSeries);
 }
 
-/** Repeats `read` until each of its `getCount` gets is a hit, and returns that result. */
-export function untilHit<T>(member: Quorate, read: () => Promise<T>, getCount = 1): Promise<T> {
-  return untilIncrease(() => hitCountOf(member), getCount, read);
-}
-
-/** Like {@link untilHit}, for an attached process, which reports its hits late: all but `missCount` gets must hit. */
-export function untilAttachedHit<T>(owner: Quorate, read: () => Promise<T>, missCount = 0): Promise<T> {
-  return untilIncrease(() => missCountOf(owner), missCount, read);
-}
-
-async function untilIncrease<T>(count: () => Promise<number>, wanted: number, read: () => Promise<T>): Promise<T> {
+/** Repeats `read` until all but `missCount` of its gets are hits, and returns that result. */
+export async function untilHit<T>(member: Quorate, read: () => Promise<T>, missCount = 0): Promise<T> {
   await read();
   await read();
   const attempt = async (): Promise<T> => {
-    const before = await count();
+    const before = await missCountOf(member);
     const result = await read();
-    const increase = (await count()) - before;
-    if (increase !== wanted) throw new Error(`the member counted ${increase} gets instead of ${wanted}`);
+    const increase = (await missCountOf(member)) - before;
+    if (increase !== missCount) throw new Error(`the member counted ${increase} requests instead of ${missCount}`);
     return result;
   };
   return vi.waitFor(attempt, { timeout: 30_000, interval: 1 });

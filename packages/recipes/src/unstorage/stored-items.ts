@@ -36,7 +36,7 @@ export class StoredItems {
   }
 
   async get(key: string): Promise<Buffer | undefined> {
-    // On an embedded handle, the read cache serves a plain get, but no transaction.
+    // On an embedded handle, a plain get needs no request, unlike a transaction.
     if (this.#expectsDeadlines && !callerAccess.isEmbedded(this.#db)) return (await this.#read(key, false))?.value;
     const [item] = (await this.#db.kv.get(this.prefix + key, undefined, valuesOnly())).kvs;
     // Only an item with a lease can have a deadline.

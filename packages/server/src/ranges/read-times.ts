@@ -37,11 +37,6 @@ export class ReadTimes {
     return new TimedReply(reply, this, this.#readonlyTxn);
   }
 
-  /** Records range requests that took no time. */
-  countCached(readCount: number): void {
-    for (let i = 0; i < readCount; i++) this.countLocal(false, 0);
-  }
-
   /** Records a read that neither waited nor needed a request. */
   countLocal(isTxn: boolean, tookMs: number): void {
     (isTxn ? this.#readonlyTxn : this.#range).observe(tookMs, true);

@@ -22,7 +22,6 @@ import {
   type ServiceMethod,
 } from '@quorate/rpc';
 import { type Credentials, OwnMetadata } from '../auth/access.ts';
-import { unlessAbortedNext } from './immediate-response.ts';
 
 /** A call that is passed on for another process. */
 export interface ForwardedAttempt extends Attempt {
@@ -346,4 +345,11 @@ function ownMetadataOf(metadata: Attempt['metadata']): OwnMetadata {
   if (metadata[valuesOnlyHeader] === 'true') return needsLeader ? requireLeaderValuesOnly : valuesOnly;
   if (metadata[boundedPageHeader] === 'true') return needsLeader ? requireLeaderBoundedPage : boundedPage;
   return needsLeader ? requireLeader : noMetadata;
+}
+
+/** Keeps an immediate response from overtaking an abort right after the call. */
+async function unlessAbortedNext(response: unknown, signal: AbortSignal): Promise<unknown> {
+  await undefined;
+  signal.throwIfAborted();
+  return response;
 }

@@ -180,7 +180,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
       shareStorage: (_options, _logs, start) =>
         Promise.resolve({
           dial: () => systemCall(() => this.#dial(simProcess, clock)),
-          openChangeFile: (name) => directory.changeFiles.open(name),
+          tableSource: directory.tables,
           tryLock: () =>
             systemCall(() => {
               // Contenders that see each other can all withdraw.
@@ -208,7 +208,9 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
     const { random, directory } = this.host;
     const listen: Storage['listen'] = (methods) =>
       simProcess.later(logUniform(random, 1, 30), () => directory.listen(simProcess, clock, methods));
-    return { ...simStorage(options), listen };
+    const shareMemory: Storage['shareMemory'] = (sizeBytes) =>
+      simProcess.later(logUniform(random, 1, 30), () => directory.tables.share(sizeBytes));
+    return { ...simStorage(options), listen, shareMemory };
   }
 
   #dial(simProcess: SimProcess, clock: Clock): OwnerChannel | undefined {

@@ -1,17 +1,17 @@
 /**
- * The kernel's part of a data directory: its lock, its socket and its change files. The host's member runs in the
+ * The kernel's part of a data directory: its lock, its socket and its key tables. The host's member runs in the
  * process that holds the lock, and stops with it.
  */
 import { type Clock, type Random, sleep } from '@quorate/base';
 import type { DirectorySocket } from '@quorate/quorate/internal';
 import type { ServiceMethod } from '@quorate/rpc';
-import type { ChangeFile, ChangeFileReader } from '@quorate/server';
 import { SimProcess } from '../cluster/process.ts';
 import { logUniform } from '../cluster/random.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Program, ProgramHost, SimMember } from '../cluster/sim-member.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { ClientPort } from './client-port.ts';
+import { SimTables } from './sim-tables.ts';
 
 /** A process that wants the lock, and how the faults of its member affect it. */
 export interface Contender {
@@ -27,7 +27,7 @@ export interface Contender {
 
 export class SimDirectory {
   readonly sim: SimMember;
-  readonly changeFiles: SimChangeFiles;
+  readonly tables: SimTables;
   readonly #scheduler: Scheduler;
   readonly #random: Random;
   #holder: { readonly contender: Contender; readonly member: SimProcess } | undefined;
@@ -37,8 +37,8 @@ export class SimDirectory {
   constructor(cluster: SimCluster, random: Random, config: SimMember['config']) {
     this.#scheduler = cluster.scheduler;
     this.#random = random;
-    this.changeFiles = new SimChangeFiles(random);
     this.sim = cluster.createMember(config, { program: (host) => this.#started(host) });
+    this.tables = new SimTables(random, this.sim);
     this.sim.launcher = () => this.#holder?.member;
   }
 
@@ -65,8 +65,8 @@ export class SimDirectory {
   /** Fails while the lock is held, or a fault keeps the member down. */
   tryLock(contender: Contender): boolean {
     const { sim } = this;
-    this.changeFiles.remove();
     if (this.#holder !== undefined || sim.conditions.isDown) return false;
+    this.tables.changeOwner();
     const member: SimProcess = contender.usesThread
       ? new SimProcess(this.#scheduler, (error) => sim.fail(error, member))
       : new MemberProcess(this.#scheduler, contender, sim);
@@ -93,7 +93,6 @@ export class SimDirectory {
     const socket = new ClientPort(this.sim, [...methods], { process: simProcess, clock });
     this.#socket = socket;
     return {
-      createChangeFile: () => simProcess.later(logUniform(this.#random, 1, 30), () => this.changeFiles.create()),
       close: async (limitMs) => {
         this.#socket = undefined;
         await sleep(clock, logUniform(this.#random, 1, Math.max(limitMs, 1)));
@@ -111,54 +110,6 @@ export class SimDirectory {
         return new Promise((resolve) => host.process.onDeath(resolve));
       },
     };
-  }
-}
-
-/** The change files of a shared directory, on a disk that sometimes rejects them. */
-class SimChangeFiles {
-  readonly #random: Random;
-  /** The contents of the files that have a path. */
-  readonly #files = new Map<string, { bytes: Buffer }>();
-  #count = 0;
-
-  constructor(random: Random) {
-    this.#random = random;
-  }
-
-  create(): ChangeFile {
-    if (this.#fails(10)) throw new Error('no space left on device');
-    const name = String(++this.#count);
-    const file = { bytes: Buffer.alloc(0) };
-    this.#files.set(name, file);
-    return {
-      name,
-      exists: () => this.#files.has(name),
-      append: (bytes) => {
-        const sizeBytes = this.#fails(100) ? this.#random.below(bytes.length) : bytes.length;
-        file.bytes = Buffer.concat([file.bytes, bytes.subarray(0, sizeBytes)]);
-        if (sizeBytes < bytes.length) throw new Error('no space left on device');
-      },
-      revoke: () => void this.#files.delete(name),
-    };
-  }
-
-  open(name: string): ChangeFileReader | undefined {
-    const file = this.#files.get(name);
-    if (file === undefined) return undefined;
-    return {
-      sizeBytes: () => (this.#files.has(name) ? file.bytes.length : 0),
-      read: (target, position) => file.bytes.copy(target, 0, position) === target.length,
-      close: () => {},
-    };
-  }
-
-  /** Deletes the files, as each attempt to lock the directory does. */
-  remove(): void {
-    this.#files.clear();
-  }
-
-  #fails(oneIn: number): boolean {
-    return this.#random.below(oneIn) === 0;
   }
 }
 

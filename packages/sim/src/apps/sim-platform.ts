@@ -60,6 +60,7 @@ export function simStorage(options: SimPlatformOptions): Storage {
   const { sim, host } = directory;
   return {
     paths: [],
+    tableSource: directory.tables,
     createRuntime: (given, { logs, peerMethods = [], ...environment }) => {
       const { onChanges, ...base } = host.runtime();
       if (given.cluster !== undefined && host.process.alive && ports.get(sim.url)?.process !== host.process) {

@@ -222,8 +222,8 @@ export class SimMember {
     const memory = new MemberMemory(this.clock.forProcess(simProcess.guard), {
       limitBytes: 16 * config.logWindowBytesMax,
     });
-    // The read cache's usual share of a tiny limit would hold no record.
-    Object.defineProperty(memory, 'readCacheBytes', { value: 24 * config.logWindowBytesMax });
+    // The key table's usual share of a tiny limit would buffer no row.
+    Object.defineProperty(memory, 'keyTableBytes', { value: 32_768 + config.logWindowBytesMax / 64 });
     this.#calls = new MemberCalls(memory.budget, this.#options.cluster?.output.logger ?? silentLogger);
     this.#options.cluster?.onBudget?.(memory.budget, simProcess);
     this.#program = this.#options.program?.({

@@ -2,7 +2,7 @@
  * Reads on every member often enough to keep its read lease, while keys change in every way that a
  * log entry can change them. A read must reflect every revision that any member had applied before
  * it started. The moment after the first member applies a change is the most likely to expose a
- * stale read, so all members then read the changed key, and so do the read caches of their applications.
+ * stale read, so all members then read the changed key, and so do the direct readers of their applications.
  */
 import { compare, op } from '@quorate/client';
 import { InternalRaftRequest, type KeyValue, MemberAttributesSet, services, type TxnRequest } from '@quorate/proto';
@@ -25,7 +25,7 @@ const { range, put, deleteRange, txn } = services.kv.methods;
 const { leaseGrant, leaseRevoke } = services.lease.methods;
 /** Time after which a writer moves on. */
 const writeTimeoutMs = 300;
-/** A member has one read cache, although `--local-reads` adds readers to those of `sole-voter`. */
+/** A member has one key table, although `--local-reads` adds readers to those of `sole-voter`. */
 const applications = new WeakMap<SimMember, { readonly member: Member; readonly thread: ApplicationThread }>();
 
 export const localReadWorkload: WorkloadType = {
@@ -42,7 +42,10 @@ export class LocalReaders extends BaseWorkload {
   readonly #keys: readonly string[];
   /** Includes removed members, which serve reads until they exit. */
   readonly #hosts = new Set<SimMember>();
-  readonly #hitWhileStalled: MarkReached = this.sometimes('local reads: a get hits while its member is paused', 5);
+  readonly #hitWhileStalled: MarkReached = this.sometimes(
+    'local reads: a direct read succeeds while its member is paused',
+    5,
+  );
   #writeCount = 0;
 
   constructor(context: WorkloadContext) {
@@ -64,7 +67,7 @@ export class LocalReaders extends BaseWorkload {
       if (chance(random, 5)) this.#getAll(host);
     };
     if (chance(random, 30)) scheduler.after(random.below(context.faultsMs), () => this.#clearAttribute());
-    cluster.spawn(this.#repeat(logUniform(random, 40, 150), () => this.#fillCaches()));
+    cluster.spawn(this.#repeat(logUniform(random, 40, 150), () => this.#requestAll()));
     cluster.spawn(this.#repeat(logUniform(random, 60, 250), () => this.#readEverywhere(pick(random, this.#keys))));
     cluster.spawn(this.#repeat(logUniform(random, 100, 300), () => this.#disturbHolder()));
     const write = () => cluster.within(writeTimeoutMs, this.#write());
@@ -76,14 +79,14 @@ export class LocalReaders extends BaseWorkload {
     this.context.scheduler.after(1_000, () => this.stop());
   }
 
-  /** Requires that a sole voter and every member with the setting read locally, and have cache hits again. */
+  /** Requires that a sole voter and every member with the setting read locally, and serve direct reads again. */
   async probe(): Promise<void> {
     const { cluster } = this.context;
     let waiting = cluster.members.filter(({ running }, _, all) => all.length === 1 || running?.config.localReads);
     await cluster.waitFor(() => {
-      waiting = waiting.filter((host) => !this.readsLocally(host) || !this.#get(host, unwrittenKey, true));
+      waiting = waiting.filter((host) => !this.readsLocally(host) || !this.#get(host, [unwrittenKey], true));
       if (waiting.length > 0) extendLog(cluster);
-      return waiting[0] && `a local read on ${waiting[0].name}, and a cache hit`;
+      return waiting[0] && `a local read on ${waiting[0].name}, and a direct read`;
     });
   }
 
@@ -129,37 +132,33 @@ export class LocalReaders extends BaseWorkload {
     member!.parts.features.propose(InternalRaftRequest.create({ memberAttributesSet })).catch(() => {});
   }
 
-  #fillCaches(): void {
+  #requestAll(): void {
     for (const host of this.context.cluster.members) this.#hosts.add(host);
     for (const host of this.#hosts) this.#getAll(host, true);
   }
 
-  #getAll(host: SimMember, fills = false): void {
-    if (!this.isStopped) for (const key of [...this.#keys, unwrittenKey]) this.#get(host, key, fills);
+  #getAll(host: SimMember, requests = false): void {
+    if (this.isStopped) return;
+    for (const key of [...this.#keys, unwrittenKey]) this.#get(host, [key], requests);
+    this.#get(host, this.#keys, false);
   }
 
-  /** Looks a key up in the read cache, and checks a hit. Only a get that `fills` the cache calls the member. */
-  #get(host: SimMember, name: string, fills: boolean): boolean {
+  /** Tries a direct read, and checks its result. Only a get that `requests` its key calls the member. */
+  #get(host: SimMember, names: readonly string[], requests: boolean): boolean {
     const { cluster, random, tally } = this.context;
     const member = host.running;
-    if (fills && member !== undefined && member !== applications.get(host)?.member) {
+    if (requests && member !== undefined && member !== applications.get(host)?.member) {
       applications.set(host, { member, thread: new ApplicationThread(cluster, random, host, member) });
       host.clock.onResume = () => this.#getAll(host);
     }
     const floor = cluster.truth.lastRevision;
-    const hit = applications.get(host)?.thread.get(name, fills);
-    if (hit === undefined) return false;
-    cluster.spawn(hit.then((kv) => this.#checkHit(host, floor, name, kv)));
+    const found = applications.get(host)?.thread.get(names, requests);
+    if (found === undefined) return false;
+    cluster.spawn(found.then((kvs) => this.#check(host, floor, names, kvs)));
     this.#checkLocalReader(host);
     this.#hitWhileStalled(host.process!.isPaused);
-    tally('cache hits');
+    tally('direct reads');
     return true;
-  }
-
-  #checkHit(host: SimMember, floor: number, name: string, kv: KeyValue | undefined): void {
-    if (kv !== undefined && !kv.value.equals(Buffer.alloc(kv.value.length, kv.modRevision)))
-      this.#fail(host, `a corrupt value of ${name}`, floor);
-    this.#check(host, floor, [name], [kv]);
   }
 
   #readEverywhere(key: string): void {

@@ -2,11 +2,17 @@
 import { TransientMap, Wakeup } from '@quorate/base';
 import type { Attempt, BidiStream } from '@quorate/client/internal';
 import type { Replica } from '@quorate/fleet';
-import { orderedWritePaths } from '@quorate/proto';
-import { MemberChannel, type Relay, type RelayedCall } from '@quorate/server';
+import { MemberChannel, type Relay, type RelayedCall, tableOf } from '@quorate/server';
 import { copyError } from './error-copy.ts';
 import { FrameKind, type FrameReader, type FrameWriter } from './frames.ts';
-import { isOperation, metadataByFlags, type Operation, streamWindowBytes, windowBytesOf } from './protocol.ts';
+import {
+  isOperation,
+  metadataByFlags,
+  type Operation,
+  renewTablePath,
+  streamWindowBytes,
+  windowBytesOf,
+} from './protocol.ts';
 
 /** A stream, or a unary call that is not served by a member in this thread. */
 class ChannelCall {
@@ -23,8 +29,6 @@ class ChannelCall {
 }
 
 export class CallRelay implements Relay {
-  /** See `ReadCacheMemory.messageCount`. */
-  readonly messageCount: Int32Array = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   readonly #replica: Replica;
   readonly #writer: FrameWriter;
   readonly #paths: string[] = [];
@@ -65,8 +69,6 @@ export class CallRelay implements Relay {
     const kind = isHeld ? FrameKind.heldResponse : FrameKind.response;
     if (isHeld) this.#calls.set(call.id, call);
     else this.#calls.delete(call.id);
-    // The write's watch events are counted later in this turn. Until then, a cache hit would overtake them.
-    if (orderedWritePaths.has(call.path)) this.#writer.delayUntilFlush();
     if (Buffer.isBuffer(response)) this.#writer.write(kind, call.id, response);
     else if (response.length === 1) this.#writer.handOver(kind, call.id, response[0]!);
     else this.#writer.writeAlone(kind, call.id, response);
@@ -82,10 +84,16 @@ export class CallRelay implements Relay {
     const timeoutMs = Number.isNaN(amount) ? undefined : amount;
     const attempt = { timeoutMs, signal: undefined, metadata: metadataByFlags[flags]! };
     const member = this.#replica.channel.inProcess;
-    if (kind === FrameKind.unary && member instanceof MemberChannel && !isOperation(path)) {
+    if (path === renewTablePath) void this.#renewTable(id, request);
+    else if (kind === FrameKind.unary && member instanceof MemberChannel && !isOperation(path)) {
       const call = member.relay(path, request, attempt, this, id);
       if (!call.isOver) this.#calls.set(id, call);
     } else void this.#run(kind, id, path, request, attempt);
+  }
+
+  async #renewTable(id: number, request: Buffer): Promise<void> {
+    const grant = await tableOf(this.#replica.channel)?.renew(JSON.parse(request.toString()));
+    this.#writer.writeValue(FrameKind.grant, id, grant ?? {});
   }
 
   async #run(kind: FrameKind, id: number, path: string, request: Buffer, given: Attempt): Promise<void> {
@@ -115,7 +123,6 @@ export class CallRelay implements Relay {
     const { signal } = call.cancellation;
     for await (const response of responses) {
       if (signal.aborted) return;
-      Atomics.add(this.messageCount, 0, 1);
       this.#writer.write(FrameKind.message, id, response);
       call.creditBytes -= windowBytesOf(response);
       while (call.creditBytes <= 0 && !signal.aborted) await call.changed.wait();

@@ -32,6 +32,8 @@ export const FrameKind = {
   event: 11,
   /** Acknowledges a `close` frame, and repeats its `amount`. Version 1 never requests it. */
   canceled: 12,
+  /** Its value is a `TableGrant`. */
+  grant: 13,
 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
 
@@ -54,8 +56,6 @@ export class FrameWriter {
   #length = 0;
   #values: unknown[] = [];
   #isFlushDue = false;
-  /** The complete batches that wait for the end of the turn. Undefined while they are posted immediately. */
-  #delayed: Batch[] | undefined;
 
   /** `onFirstFrame` must arrange for a call of {@link flush} at the end of the turn. */
   constructor(port: BatchPort, onFirstFrame: () => void) {
@@ -105,16 +105,8 @@ export class FrameWriter {
     this.#values.push(value);
   }
 
-  /** Posts nothing before the next {@link flush}, not even a full batch. */
-  delayUntilFlush(): void {
-    this.#delayed ??= [];
-  }
-
   flush(): void {
-    const delayed = this.#delayed;
-    this.#delayed = undefined;
     this.#isFlushDue = false;
-    if (delayed !== undefined) for (const batch of delayed) this.#port.post(batch);
     this.#post();
   }
 
@@ -126,7 +118,7 @@ export class FrameWriter {
 
   #postAlone(frame: Uint8Array<ArrayBuffer>): void {
     this.#post();
-    this.#postBatch([frame]);
+    this.#port.post([frame]);
     this.#requestFlush();
   }
 
@@ -135,12 +127,7 @@ export class FrameWriter {
     const batch: Batch = [this.#bytes.slice(0, this.#length), ...this.#values];
     this.#length = 0;
     if (batch.length > 1) this.#values = [];
-    this.#postBatch(batch);
-  }
-
-  #postBatch(batch: Batch): void {
-    if (this.#delayed === undefined) this.#port.post(batch);
-    else this.#delayed.push(batch);
+    this.#port.post(batch);
   }
 }
 
@@ -204,7 +191,8 @@ export class FrameReader {
     this.kind = view.getUint8(start) as FrameKind;
     this.id = view.getUint32(start + 4, true);
     this.end = start + headerBytes + view.getUint32(start + 8, true);
-    if (this.kind === FrameKind.failure || this.kind === FrameKind.event) this.valueIndex++;
+    if (this.kind === FrameKind.failure || this.kind === FrameKind.event || this.kind === FrameKind.grant)
+      this.valueIndex++;
     return true;
   }
 }

@@ -15,14 +15,14 @@ import {
   Mailbox,
 } from '@quorate/client/internal';
 import { emptyBytes, orderedWritePaths, Status } from '@quorate/proto';
-import { ReadBursts, ReadCache, SharedIndexes } from '@quorate/server';
+import { DirectReader, type TableGrant, type TableRenewal, type TableSource } from '@quorate/server';
 import { type ErrorCopy, restoreError } from './error-copy.ts';
 import { FrameKind, type FrameReader, type FrameWriter } from './frames.ts';
 import {
   flagsOf,
   type Operation,
-  type ReadCacheMemory,
   type ReplicaState,
+  renewTablePath,
   streamWindowBytes,
   windowBytesOf,
 } from './protocol.ts';
@@ -58,6 +58,8 @@ interface Call {
   readonly request: Buffer;
   readonly attempt: Attempt;
   readonly receiver: Receiver;
+  /** See `DirectReader.messageCount`. */
+  readonly messageCount: number;
   isSent: boolean;
   deadlineMs: number;
   timer: Timer | undefined;
@@ -66,6 +68,9 @@ interface Call {
 
 export class ThreadChannel implements Channel, InProcessChannel {
   readonly copiesRequests = true;
+  readonly localStore: DirectReader;
+  /** The last state that the thread has reported. */
+  state: ReplicaState | undefined;
   readonly #clock: Clock;
   readonly #writer: FrameWriter;
   readonly #paths = new Map<string, Path>();
@@ -74,8 +79,6 @@ export class ThreadChannel implements Channel, InProcessChannel {
   /** The other calls with a single request, which wait only while canceled calls fill the whole window. */
   readonly #waitingReads = new WaitingCalls(this.#calls);
   readonly #writeWindowBytes: number;
-  readonly #cache: ThreadReadCache;
-  #state: ReplicaState | undefined;
   /** The writes that were sent and have no response yet, plus `#canceledBytes`. */
   #usedWindowBytes = 0;
   /** The canceled calls that may still be in the port, because the thread has not acknowledged them. */
@@ -83,21 +86,16 @@ export class ThreadChannel implements Channel, InProcessChannel {
   #lastId = 0;
   #isStopped = false;
 
-  constructor(clock: Clock, writer: FrameWriter, memoryLimitBytes: number = Number.POSITIVE_INFINITY) {
+  constructor(
+    clock: Clock,
+    writer: FrameWriter,
+    source: TableSource,
+    memoryLimitBytes: number = Number.POSITIVE_INFINITY,
+  ) {
     this.#clock = clock;
     this.#writer = writer;
     this.#writeWindowBytes = Math.min(writeWindowBytes, writeWindowShare * memoryLimitBytes);
-    this.#cache = new ThreadReadCache(clock, this);
-  }
-
-  /** The last state that the thread has reported. */
-  get state(): ReplicaState | undefined {
-    return this.#state;
-  }
-
-  set state(state: ReplicaState) {
-    this.#state = state;
-    if (!this.#isStopped) this.#cache.use(state.readCache);
+    this.localStore = new DirectReader({ clock, source, renew: (reads) => this.#renewTable(reads), isOwner: true });
   }
 
   get isConnected(): boolean {
@@ -109,7 +107,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
   }
 
   get inProcess(): InProcessChannel | undefined {
-    return this.state?.hasMember === true ? (this.#cache.usable ?? this) : undefined;
+    return this.state?.hasMember === true ? this : undefined;
   }
 
   async connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void> {
@@ -144,7 +142,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
   /** Fails all current and future calls with UNAVAILABLE. */
   stop(): void {
     this.#isStopped = true;
-    this.#cache.use(undefined);
+    this.localStore.close();
     for (const call of [...this.#calls.values()]) {
       this.#forget(call);
       call.receiver.fail(stoppedError(call.isSent));
@@ -154,7 +152,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
   /** Handles a frame of a call. */
   receive(frame: FrameReader): void {
     const { kind, id } = frame;
-    this.#cache.receiving(kind === FrameKind.message);
+    if (kind === FrameKind.message) this.localStore.receivedMessage();
     if (kind === FrameKind.heldResponse) this.#writer.write(FrameKind.close, id);
     const call = this.#calls.get(id);
     if (call === undefined) {
@@ -162,15 +160,23 @@ export class ThreadChannel implements Channel, InProcessChannel {
       return;
     }
     if (kind !== FrameKind.message) {
+      this.localStore.receivedResponse(call.messageCount);
       this.#forget(call);
       if (call.path.isWrite) this.#releaseWindow(call.request.length);
     }
     if (kind === FrameKind.failure) call.receiver.fail(restoreError(frame.value as ErrorCopy));
+    else if (kind === FrameKind.grant) call.receiver.push(frame.value as Buffer);
     else if (kind === FrameKind.end) call.receiver.end?.();
     else {
       const { payload } = frame;
       call.receiver.push(call.path.isWrite && isHeaderOnly(payload) ? payload : frame.isolatedPayload());
     }
+  }
+
+  /** The response is a value instead of bytes, because it may have shared memory. */
+  #renewTable(reads: TableRenewal): Promise<TableGrant> {
+    const attempt = { timeoutMs: undefined, signal: undefined, metadata: {} };
+    return this.unary(renewTablePath, Buffer.from(JSON.stringify(reads)), attempt);
   }
 
   #stream(kind: FrameKind, path: string, request: Buffer, attempt: Attempt): BidiStream {
@@ -207,6 +213,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
       request,
       attempt,
       receiver,
+      messageCount: this.localStore.messageCount,
       isSent: false,
       deadlineMs: Number.NaN,
       timer: undefined,
@@ -217,6 +224,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
       return call;
     }
     this.#calls.set(call.id, call);
+    if (kind !== FrameKind.unary) this.localStore.streams.add(call);
     if (signal !== undefined || timeoutMs !== undefined) this.#limit(call);
     // Calls wait only while the window is full, so one that finds it open overtakes none.
     const usedBytes = path.isWrite ? this.#usedWindowBytes : this.#canceledBytes;
@@ -287,6 +295,7 @@ export class ThreadChannel implements Channel, InProcessChannel {
 
   #forget(call: Call): void {
     this.#calls.delete(call.id);
+    if (call.kind !== FrameKind.unary) this.localStore.streams.delete(call);
     call.timer?.cancel();
     if (call.onAbort !== undefined) call.attempt.signal!.removeEventListener('abort', call.onAbort);
   }
@@ -348,60 +357,6 @@ class WaitingCalls {
     const ids = this.#ids;
     this.#ids = new Fifo();
     for (const id of ids) if (this.#openCalls.has(id)) this.#ids.push(id);
-  }
-}
-
-/**
- * Keeps the read cache of an application whose member has a thread, and keeps its hits in order with
- * what that thread sends.
- */
-class ThreadReadCache {
-  readonly #clock: Clock;
-  readonly #channel: InProcessChannel;
-  readonly #bursts: ReadBursts;
-  #current: { readonly memory: ReadCacheMemory; readonly cache: ReadCache } | undefined;
-  #messageCount = 0;
-
-  /** `channel` serves the misses. */
-  constructor(clock: Clock, channel: InProcessChannel) {
-    this.#clock = clock;
-    this.#channel = channel;
-    this.#bursts = new ReadBursts(clock);
-  }
-
-  /** The cache, unless a hit would overtake a stream's message that is still in transit. */
-  get usable(): InProcessChannel | undefined {
-    const current = this.#current;
-    if (current === undefined) return undefined;
-    return Atomics.load(current.memory.messageCount, 0) === this.#messageCount ? current.cache : undefined;
-  }
-
-  /** Starts with an empty cache if the thread has another member. */
-  use(memory: ReadCacheMemory | undefined): void {
-    if (memory?.id === this.#current?.memory.id) return;
-    this.#current = memory && { memory, cache: this.#cacheOf(new SharedIndexes(memory.indexes)) };
-  }
-
-  /** Must be called before each frame of a call is handled. */
-  receiving(isStreamMessage: boolean): void {
-    // A hit that waits must not resolve after a write of its key.
-    this.#bursts.release();
-    if (!isStreamMessage) return;
-    this.#messageCount = (this.#messageCount + 1) | 0;
-    // The message reaches its reader some microtasks later.
-    this.#bursts.exhaust();
-  }
-
-  #cacheOf(indexes: SharedIndexes): ReadCache {
-    return new ReadCache({
-      clock: this.#clock,
-      channel: this.#channel,
-      indexes,
-      bursts: this.#bursts,
-      // The application may transfer a value's memory to another thread.
-      allocate: Buffer.allocUnsafeSlow,
-      onHit: () => indexes.addHit(),
-    });
   }
 }
 

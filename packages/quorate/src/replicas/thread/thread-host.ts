@@ -1,19 +1,10 @@
 /** Runs a replica in this thread for the application in another: starts it, reports on it and closes it. */
 import type { Clock, LogFields, Logger, Timer } from '@quorate/base';
 import type { Replica, ReplicaStatus } from '@quorate/fleet';
-import { MemberChannel } from '@quorate/server';
 import { CallRelay } from './call-relay.ts';
 import { copyError, type ErrorCopy } from './error-copy.ts';
 import { type Batch, type BatchPort, FrameKind, FrameReader, FrameWriter } from './frames.ts';
-import type {
-  ApplicationEvent,
-  LogEvent,
-  LogLevel,
-  LogName,
-  ReadCacheMemory,
-  ReplicaState,
-  ThreadEvent,
-} from './protocol.ts';
+import type { ApplicationEvent, LogEvent, LogLevel, LogName, ReplicaState, ThreadEvent } from './protocol.ts';
 
 /** The application, as the thread sees it. */
 export interface ApplicationPort extends BatchPort {
@@ -64,7 +55,6 @@ export class ThreadHost {
   /** When the oldest state that the application has not acknowledged was sent. */
   #unreadSinceMs: number | undefined;
   #timer: Timer | undefined;
-  #readCacheId = 0;
 
   constructor(options: ThreadHostOptions) {
     const { port, hasLogger } = options;
@@ -162,21 +152,12 @@ export class ThreadHost {
       isConnected: channel?.isConnected === true,
       carriesAnyPath: channel?.carriesAnyPath === true,
       hasMember: channel?.inProcess !== undefined,
-      readCache: this.#readCacheOf(channel?.inProcess),
     };
     if (!evenIfUnchanged && this.#published !== undefined && isSameState(state, this.#published.state)) return;
     const atMs = this.#options.clock.nowMs();
     this.#published = { state, atMs };
     this.#unreadSinceMs ??= atMs;
     this.#emit({ type: 'state', state });
-  }
-
-  #readCacheOf(member: unknown): ReadCacheMemory | undefined {
-    const indexes = member instanceof MemberChannel ? member.cacheHost?.indexes.buffer : undefined;
-    if (indexes === undefined) return undefined;
-    const last = this.#published?.state.readCache;
-    if (last?.indexes === indexes) return last;
-    return { id: ++this.#readCacheId, indexes, messageCount: this.#calls!.messageCount };
   }
 
   #emit(event: ThreadEvent): void {
@@ -236,7 +217,6 @@ function isSameState(a: ReplicaState, b: ReplicaState): boolean {
     a.isConnected === b.isConnected &&
     a.carriesAnyPath === b.carriesAnyPath &&
     a.hasMember === b.hasMember &&
-    a.readCache === b.readCache &&
     (a.status === undefined || b.status === undefined ? a.status === b.status : isSameStatus(a.status, b.status))
   );
 }

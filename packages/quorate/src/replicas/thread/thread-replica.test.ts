@@ -7,6 +7,7 @@ import type { Attempt } from '@quorate/client/internal';
 import type { Replica } from '@quorate/fleet';
 import { KeyValue, PutResponse, ResponseHeader, Status, services } from '@quorate/proto';
 import type { Reply, ServerCall, ServerStream, ServiceMethod } from '@quorate/rpc';
+import { tableSource } from '@quorate/runtime';
 import { MemberChannel, MemberMemory, rawMethod } from '@quorate/server';
 import { describe, expect, test, vi } from 'vitest';
 import type { Batch } from './frames.ts';
@@ -78,6 +79,7 @@ async function connect(
   let listener!: ThreadListener;
   const starting = ThreadReplica.start({
     clock,
+    tableSource: tableSource(),
     memoryLimitBytes,
     logs: { logger, notices: logger, peers: logger, opened: () => {} },
     stop: new AbortController().signal,
@@ -154,16 +156,13 @@ describe('calls', () => {
     expect(received.map(({ buffer }) => buffer === received[0]!.buffer)).toEqual([true, false, true]);
   });
 
-  test.each([
-    [putPath, 0],
-    ['/read', 1],
-  ])('a large response of %s posts %i batches before its turn ends', async (path, earlyCount) => {
+  test.each([putPath, '/read'])('a large response of %s is posted before its turn ends', async (path) => {
     const { calls, method } = manualMethod(path);
     const { replica, run, toApplication } = await connect([method]);
     const response = replica.channel.unary(path, Buffer.alloc(0), noLimits);
     await run();
     calls[0]!.reply.encoded(Buffer.alloc(100_000));
-    expect(toApplication.batches.length).toBe(earlyCount);
+    expect(toApplication.batches.length).toBe(1);
     await run();
     expect((await response).length).toBe(100_000);
   });

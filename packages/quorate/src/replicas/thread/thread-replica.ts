@@ -15,7 +15,7 @@ import {
 } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import type { LeaveMode, Replica, ReplicaStatus } from '@quorate/fleet';
-import { StartError } from '@quorate/server';
+import { StartError, type TableSource } from '@quorate/server';
 import { restoreError } from './error-copy.ts';
 import { type Batch, type BatchPort, FrameKind, FrameReader, FrameWriter } from './frames.ts';
 import type { ApplicationEvent, Operation, ReplicaState, ThreadEvent } from './protocol.ts';
@@ -40,6 +40,7 @@ export interface ThreadListener {
 
 export interface ThreadReplicaOptions extends Omit<HostContext, 'applicationStallMs'> {
   readonly clock: Clock;
+  readonly tableSource: TableSource;
   /** Default: the member has no memory limit. */
   readonly memoryLimitBytes?: number | undefined;
   readonly startThread: (listener: ThreadListener) => MemberThread;
@@ -91,7 +92,7 @@ export class ThreadReplica implements Replica, ThreadListener {
     // Waiting for the next turn would put a task of the application before each request.
     const flush = (): void => this.#writer.flush();
     this.#writer = new FrameWriter(this.#thread, () => microtask(flush));
-    this.channel = new ThreadChannel(options.clock, this.#writer, options.memoryLimitBytes);
+    this.channel = new ThreadChannel(options.clock, this.#writer, options.tableSource, options.memoryLimitBytes);
     const isInspected = (): boolean => this.#thread.isInspected();
     this.#watchdog = new ThreadWatchdog({ clock: options.clock, logger: options.logs.notices, isInspected });
     options.broken.addEventListener('abort', this.#abandon);

@@ -23,7 +23,6 @@ export interface RouteOptions {
   readonly metrics: MetricsSource | undefined;
   /** Supplies the data for `/metrics?past-revisions`. Absent until the member has started. */
   readonly pastRevisions?: () => readonly RevisionSample[];
-  readonly beforeScrape?: () => void;
   readonly meter: Meter;
   readonly logger: Logger;
   /** Handles paths under /v3/. If undefined, they return 404. */
@@ -60,7 +59,6 @@ export function makeRoutes(options: RouteOptions): Routes {
     if (path === '/health') return (method, query, response) => healthEndpoint.serve(method, query, response);
     if (path === '/metrics' && metrics) {
       return (_method, query, response) => {
-        options.beforeScrape?.();
         const text = query.has('past-revisions') ? pastRevisionsText(pastRevisions()) : metrics.text();
         return serveMetrics(metrics.contentType, text, response);
       };

@@ -1,5 +1,5 @@
 /**
- * Gets of a few keys through every embedded handle, often enough for its read cache, while other
+ * Gets of a few keys through every embedded handle, often enough for direct reads, while other
  * handles change them. A get reflects every revision that was applied before it started.
  */
 import type { Member } from '@quorate/server';
@@ -13,7 +13,7 @@ import { type Actor, ClientWorkload } from './client-workload.ts';
 const keys = ['a', 'b', 'c'];
 
 export const hotKeyTraits: Partial<WorkloadType> = {
-  // Clock faults spare the application's thread, whose wall clock would then rule out every hit.
+  // Clock faults spare the application's thread, whose wall clock would then rule out every direct read.
   excludes: ['remote', 'clock-drift', 'clock-jump'],
   settings: () => ({ localReads: true }),
 };
@@ -27,7 +27,7 @@ interface Reader {
 
 export class HotKeys extends ClientWorkload {
   readonly #readers = new WeakMap<EmbeddedHandle, Reader>();
-  /** The handles on which a get has resolved without any event. With `thread`, that was a hit. */
+  /** The handles on which a get has resolved without any event. With `thread`, that was a direct read. */
   readonly #immediate = new Set<EmbeddedHandle>();
   readonly #hit = this.sometimes('a get is served without crossing threads', 15);
   readonly #attachedHit = this.sometimes('a get is served without crossing processes');
@@ -37,7 +37,7 @@ export class HotKeys extends ClientWorkload {
     if (chance(this.random, 60)) threadPercents.set(cluster, 100);
     const restMsMax = logUniform(this.random, 300, 2_000);
     this.spawn('writer', 2, (actor) => this.repeat(actor, 'a change', () => this.#write(actor), restMsMax));
-    // A stale hit is most likely right after the first member has applied a change.
+    // A stale read is most likely right after the first member has applied a change.
     this.history.onRevision(() => scheduler.after(0, () => this.#readEverywhere()));
     const intervalMs = logUniform(this.random, 100, 300);
     const poll = (): void => {
@@ -47,13 +47,13 @@ export class HotKeys extends ClientWorkload {
     poll();
   }
 
-  /** Requires that gets are immediate again on every handle with a cache, also after its member was replaced. */
+  /** Requires that gets are immediate again on every handle with a member on its host, also after its member was replaced. */
   override async probe(): Promise<void> {
     this.#immediate.clear();
     await this.context.cluster.waitFor(() => {
       this.#readEverywhere();
-      const slow = this.#handles.find((handle) => hasCache(handle) && !this.#immediate.has(handle));
-      if (slow?.app.holdsLock === true) extendLog(this.context.cluster);
+      const slow = this.#handles.find((handle) => memberOf(handle) !== undefined && !this.#immediate.has(handle));
+      if (slow !== undefined) extendLog(this.context.cluster);
       return slow && `an immediate get through ${slow.id}`;
     });
   }
@@ -125,11 +125,6 @@ export class HotKeys extends ClientWorkload {
       reader.reading.delete(key);
     }
   }
-}
-
-function hasCache(handle: EmbeddedHandle): boolean {
-  const member = memberOf(handle);
-  return member !== undefined && (handle.app.holdsLock || member.state.members.records().length === 1);
 }
 
 function memberOf({ app }: EmbeddedHandle): Member | undefined {

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { simulate } from '../testing/fleet-scenario.ts';
 import { threadPercents } from '../topology/hosted-app.ts';
 
-test('each member of a thread serves current values from a read cache', () =>
+test('each member of a thread serves current values by direct reads', () =>
   simulate(1, async (s) => {
     const { cluster } = s.fleet;
     threadPercents.set(cluster, 100);
