@@ -91,6 +91,26 @@ test('a member without the caller stores the result of a write that takes severa
   expect([steps > 1, deleted, prevKvs.length]).toEqual([true, 3, 3]);
 });
 
+test.for(['staged', 'committed'])('a retry of a write whose %s result was erased is not applied', async (state) => {
+  machine.do({ put: put('a', 'secret') });
+  const id = open();
+  const request = { put: put('a', 'new', { prevKv: true }) };
+  send(id, request);
+  if (state === 'committed') await machine.commit();
+  const { sizeBytes } = machine.sessions;
+  machine.sessions.eraseResults(machine.loop.appliedIndex);
+  expect(send(retryOf(id), request)).toBe('requestIdExpired');
+  await restart();
+  expect([send(retryOf(id), request), machine.store.currentRevision]).toEqual(['requestIdExpired', 3]);
+  machine.backend.visit(buckets.sessions, { from: '' }, ({ value }) => {
+    expect(value.includes('secret')).toBe(false);
+    return true;
+  });
+  // Otherwise members that erase at different times would evict different sessions.
+  expect(machine.sessions.sizeBytes).toBe(sizeBytes);
+  expect(send({ ...id, sequence: 2 }, request)).toBe('ok');
+});
+
 test('a crash loses a write together with its record', async () => {
   const id = open();
   await machine.commit();

@@ -8,6 +8,7 @@ export { KvError, PermissionType } from '@quorate/proto';
 export { type Access, Auth } from './admin/auth.ts';
 export { Cluster } from './admin/cluster.ts';
 export type { BackupOptions } from './admin/current-snapshot.ts';
+export type { EraseHistoryOptions, ErasureProgress } from './admin/erase-history.ts';
 export { Maintenance } from './admin/maintenance.ts';
 export { AlarmType, EventType, type ResponseWithHeader, StatusCode, type WatchEvent } from './calls/api.ts';
 export type { CallOptions } from './calls/call-options.ts';

@@ -4,6 +4,7 @@ import { maintenanceService, type StatusResponse } from '@quorate/proto';
 import { Auth } from './admin/auth.ts';
 import { Cluster } from './admin/cluster.ts';
 import { type BackupOptions, currentSnapshot } from './admin/current-snapshot.ts';
+import { type EraseHistoryOptions, eraseHistory } from './admin/erase-history.ts';
 import { Maintenance } from './admin/maintenance.ts';
 import { saveSnapshot } from './admin/snapshot-file.ts';
 import { parseOperation } from './calls/call-options.ts';
@@ -121,5 +122,18 @@ export class Services extends KeyServices {
     const { endpoints } = callerAccess.callerOf(this);
     const { path } = await saveSnapshot(file, () => currentSnapshot(this, { ...parsed, endpoints }));
     if (path !== file) throw new Error(`the backup was saved as ${path} because the file system could not rename it`);
+  }
+
+  /**
+   * Removes every key and value that was deleted or overwritten before the call from the files of
+   * all members, while they serve. Current data stays. As after a compaction, reads of older
+   * revisions, and watches that start or lag there, fail afterward. Backups are not changed.
+   *
+   * Rejects with the member's name if one is down, is too old, has too little disk space, or has
+   * set-aside data. It is safe to cancel and to repeat, and has no default timeout.
+   * See [Erase a user](../data-modeling.md#erase-a-user).
+   */
+  eraseHistory(options: EraseHistoryOptions = {}): Promise<void> {
+    return eraseHistory(callerAccess.callerOf(this), options);
   }
 }

@@ -9,6 +9,7 @@ import type { PeerSeatResponse } from '@quorate/proto';
 import {
   corruptStoreName,
   type DataFault,
+  listSetAside,
   type Member,
   prepareReplay,
   type Runtime,
@@ -19,7 +20,7 @@ import type { LeaderFinder } from './leader-finder.ts';
 import type { OpeningGateOptions } from './opening-gate.ts';
 import { awaitRelease, mayReplay, unhealedError } from './quarantine.ts';
 import type { ReplicaState } from './replica-state.ts';
-import { disposalOf, finishRetirement, listSetAside, retire } from './retirement.ts';
+import { disposalOf, finishRetirement, retire } from './retirement.ts';
 import type { SeatRecorder } from './seat-recorder.ts';
 
 /** The replica whose data is kept. */

@@ -16,6 +16,7 @@ export function standaloneTransport(): PeerTransport {
     forwardPromote: unavailable,
     fetchWallMs: unavailable,
     fetchHash: unavailable,
+    erase: unavailable,
     connectedSinceMs: () => undefined,
     versionOf: () => undefined,
     programOf: () => undefined,

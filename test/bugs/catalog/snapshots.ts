@@ -67,8 +67,8 @@ export const snapshots: readonly Bug[] = [
     {
       id: 'log-dropped-before-commit',
       fault: 'Log entries are compacted before their changes are durable in the store.',
-      from: 'const index = this.#lastToDrop(durable);',
-      to: 'const index = this.#lastToDrop(storage.lastIndex());',
+      from: 'const index = lastToDrop(durable);',
+      to: 'const index = lastToDrop(storage.lastIndex());',
     },
     {
       id: 'log-dropped-under-a-snapshot',

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { atomically, Client, open } from 'quorate';
 import { transformSync } from 'rolldown/utils';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { runKvctl, runModule } from '../../support/cli/kvctl.ts';
+import { runModule } from '../../support/cli/kvctl.ts';
 import { freePorts } from '../../support/ports.ts';
 import { root } from '../../support/root.ts';
 import { KvdCluster } from '../../support/servers/kvd-process.ts';
@@ -158,17 +158,13 @@ test.each(standalone)('docs/$name prints the documented output', async ({ code }
   expect(exitCode).toBe(0);
 });
 
-test('after the erasure in docs/data-modeling.md, no remaining file contains the data', async () => {
+test('after the erasure in docs/data-modeling.md, no file contains the data', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-erasure-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const onDisk = dataModeling.code
     .replace('inMemory: true', `dataDir: '${directory}/data'`)
     .replaceAll(shownFile, `'${directory}/$1'`);
   expect(await runModule(transformSync('example.ts', onDisk).code)).toMatchObject({ code: 0, stderr: '' });
-  const page = readFileSync(join(root, 'docs', 'data-modeling.md'), 'utf8');
-  const restore = /(?<=^npx --no -- kvctl ).*/m.exec(page)![0].split(' ');
-  const args = restore.map((word) => (['clean.db', 'data-new'].includes(word) ? join(directory, word) : word));
-  expect(await runKvctl(args)).toMatchObject({ code: 0 });
 
   const placesOf = (text: string): string[] => {
     const paths = readdirSync(directory, { recursive: true, encoding: 'utf8' });
@@ -176,8 +172,8 @@ test('after the erasure in docs/data-modeling.md, no remaining file contains the
     const found = files.filter((path) => readFileSync(join(directory, path)).includes(text));
     return [...new Set(found.map((path) => path.split('/')[0]!))].sort();
   };
-  expect(placesOf('@example.com')).toEqual(['data']);
-  expect(placesOf('Lovelace')).toEqual(['clean.db', 'data', 'data-new']);
+  expect(placesOf('@example.com')).toEqual([]);
+  expect(placesOf('Lovelace')).toEqual(['data']);
 });
 
 test('the table of common errors has the text of each mistake', async () => {

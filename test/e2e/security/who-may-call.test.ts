@@ -106,6 +106,7 @@ const rows: readonly Row[] = [
   row('Maintenance/Alarm', anyUser),
   row('Maintenance/Alarm', root, { action: 2, memberID: 5n, alarm: 1 }),
   row('Maintenance/Defragment', root),
+  row('Maintenance/EraseHistory', root, {}, 'ok', 'none'),
   row('Maintenance/Hash', root),
   row('Maintenance/HashKV', root),
   row('Maintenance/Snapshot', root),

@@ -154,6 +154,7 @@ const administration: Functions = {
   }),
   // The invalid path fails the call before any real I/O, which virtual time would not wait for.
   'db.backup': call((db, o) => db.backup('\0', o).catch((error) => error.code ?? Promise.reject(error))),
+  'db.eraseHistory': call((db, o) => db.eraseHistory(o)),
   ...methodsOf('auth', ({ db }) => db.auth, {
     userList: (auth, o) => auth.userList(o),
     roleGrantPermission: (auth, o) => auth.roleGrantPermission('role', 'READ', 'k', o),

@@ -165,6 +165,31 @@ test('spills retained entries to a file when they exceed the memory limit', asyn
   expect([storage.firstIndex(), spilled.sizeBytes]).toEqual([16, 0]);
 });
 
+test('a purge keeps no catch-up entries, and drops the spilled and erased entries that a member needs', async () => {
+  const large = { ...settings, logWindowBytesMax: 40_000_000 };
+  const { compactor, state, storage, durable, synced, spilled, released, settled } = start(large, 2_000_000, {
+    lastUnneeded: 3,
+  });
+  expect(await compactor.purge(state, 17)).toBe(false);
+  durable.resolve(last);
+  synced.resolve();
+  while (storage.firstInMemory() < 16) await settled();
+  await settled();
+  expect(await compactor.purge(state, 17)).toBe(true);
+  expect([storage.firstIndex(), spilled.sizeBytes, released.at(-1)]).toEqual([21, 0, last]);
+});
+
+test('a purge retains later entries for a lagging member, and releases the WAL even without new entries', async () => {
+  const { compactor, state, storage, durable, synced, released, settled } = start(settings, 0, { lastUnneeded: 3 });
+  durable.resolve(last);
+  synced.resolve();
+  await settled();
+  await compactor.purge(state, 17);
+  released.length = 0;
+  expect(await compactor.purge(state, 17)).toBe(true);
+  expect([storage.firstIndex(), released]).toEqual([18, [last]]);
+});
+
 test('abandons a compaction when the state machine closes, and compacts again with the next one', async () => {
   const { compactor, storage, durable, synced, settled, released } = start();
   durable.resolve(undefined);

@@ -14,6 +14,8 @@ import {
   InfoRequest,
   InfoResponse,
   type Message,
+  PeerEraseRequest,
+  PeerEraseResponse,
   PeerHashRequest,
   PeerHashResponse,
   PeerLeaseRequest,
@@ -29,6 +31,7 @@ import { OutgoingSnapshot } from './outgoing-snapshot.ts';
 import type { PeerHandles } from './peer-metrics.ts';
 import type { PeerOutage } from './peer-outage.ts';
 import {
+  type EraseQuery,
   type HashQuery,
   type LeaseQuery,
   type PeerRejection,
@@ -178,6 +181,11 @@ export class PeerLink {
   async fetchHash(query: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
     const request = PeerHashRequest.encode(PeerHashRequest.create({ ...query, hello: this.#options.hello() }));
     return PeerHashResponse.decode(await this.#connect('control').unary(methods.hash.path, request, timeoutMs));
+  }
+
+  async erase(query: EraseQuery, timeoutMs: number): Promise<PeerEraseResponse> {
+    const request = PeerEraseRequest.encode({ ...query, hello: this.#options.hello() });
+    return PeerEraseResponse.decode(await this.#connect('control').unary(methods.erase.path, request, timeoutMs));
   }
 
   /**

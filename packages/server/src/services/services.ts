@@ -20,6 +20,7 @@ import type { WatchServer } from '../watches/watch-server.ts';
 import type { AuthServer } from './auth-server.ts';
 import { waitingForTokens } from './auth-waiting.ts';
 import type { ElectionServer } from './election-server.ts';
+import type { ErasureServer } from './erasure-server.ts';
 import type { KvServer } from './kv-server.ts';
 import type { LockServer } from './lock-server.ts';
 import type { MaintenanceServer } from './maintenance-server.ts';
@@ -36,6 +37,7 @@ export interface MemberServices {
   readonly cluster: ClusterServer;
   readonly auth: AuthServer;
   readonly maintenance: MaintenanceServer;
+  readonly erasures: ErasureServer;
   readonly downgrades: DowngradeServer;
   readonly sessions: SessionServer;
   readonly access: Access;
@@ -109,7 +111,7 @@ function clusterMethods({ cluster }: MemberServices): ServiceMethod[] {
   });
 }
 
-function maintenanceMethods({ maintenance, downgrades, access }: MemberServices): ServiceMethod[] {
+function maintenanceMethods({ maintenance, erasures, downgrades, access }: MemberServices): ServiceMethod[] {
   return handlersOf(services.maintenance, {
     status: (_request, _call, reply) => reply.ok(maintenance.status()),
     alarm: (request, call, reply) => {
@@ -119,6 +121,7 @@ function maintenanceMethods({ maintenance, downgrades, access }: MemberServices)
     moveLeader: (request, _call, reply) => respond(reply, () => maintenance.moveLeader(request)),
     downgrade: (request, _call, reply) => respond(reply, () => downgrades.downgrade(request)),
     defragment: (_request, _call, reply) => respond(reply, () => maintenance.defragment()),
+    eraseHistory: (_request, call, stream) => erasures.eraseHistory(call, stream),
     hash: (_request, call, reply) => respond(reply, () => maintenance.hash(call)),
     snapshot: (request, call, stream) => void maintenance.snapshot(request, call, stream),
     hashKV: (request, call, reply) => respond(reply, () => maintenance.hashKv(request.revision, call)),

@@ -29,12 +29,13 @@ import { crc32c, type Wal, type WalRecovery } from '@quorate/wal';
 import { expect, test } from 'vitest';
 import { hasCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
 import { DivergedError } from '../common/data-faults.ts';
+import { corruptStoreName } from '../common/set-aside.ts';
 import { StartError } from '../common/start-error.ts';
 import { type MemberConfig, memberDefaults } from '../config.ts';
 import type { PeerTransport, RemoteInfo, SnapshotStream } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
-import { corruptStoreName, rebuildStore } from './rebuild.ts';
+import { rebuildStore } from './rebuild.ts';
 
 const clusterId = 7n;
 const confState = ConfState.create({ voters: [1n, 2n, 3n] });

@@ -23,6 +23,7 @@ import { ConfState, type LogHistory, type SnapshotMetadata } from '@quorate/prot
 import type { Wal, WalRecovery } from '@quorate/wal';
 import { removeCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
 import { DivergedError, recoveryGuide } from '../common/data-faults.ts';
+import { corruptStoreName, laterStoreName } from '../common/set-aside.ts';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
@@ -30,11 +31,6 @@ import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { removeIndexFile } from '../state/index-file.ts';
 import { historyOf, isOnlyMember, isOwnStore, removedMembers } from './evidence.ts';
-
-/** File name under which a corrupt store is kept until the operator deletes it. */
-export const corruptStoreName = 'db.damaged';
-/** Used while that name is taken, so that a retry does not overwrite the input of the first attempt. */
-const laterStoreName = `${corruptStoreName}.latest`;
 
 /** Timeout for fetching cluster information from one peer. */
 const responseTimeoutMs = 1_000;

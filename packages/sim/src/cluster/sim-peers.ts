@@ -8,6 +8,7 @@ import {
   BootstrapState,
   type Codec,
   Message,
+  PeerEraseResponse,
   PeerHashResponse,
   PeerJoinResponse,
   PeerLeaseRequest,
@@ -18,6 +19,7 @@ import {
 import {
   type DiscoveryPeers,
   type DiscoveryResponse,
+  type EraseQuery,
   etcdVersion,
   type HashQuery,
   type JoinRequest,
@@ -154,6 +156,10 @@ export class SimPeers implements PeerTransport {
 
   fetchHash(to: MemberId, request: HashQuery, timeoutMs: number): Promise<PeerHashResponse> {
     return this.#forward(to, timeoutMs, PeerHashResponse, (handler) => handler.hash(request));
+  }
+
+  erase(to: MemberId, request: EraseQuery, timeoutMs: number): Promise<PeerEraseResponse> {
+    return this.#forward(to, timeoutMs, PeerEraseResponse, (handler) => handler.erase(request));
   }
 
   /** The caller has no identity yet, so it cannot be partitioned. */
