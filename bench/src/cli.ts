@@ -27,6 +27,7 @@ const benchmarks = new Map<string, Benchmark>([
   ['operation-growth', { summary: 'CPU time and memory of each operation and recipe at sizes n and 10n' }],
   ['pauses', { summary: "put latency during compaction, defragmentation, backups and a follower's catch-up" }],
   ['restarts', { summary: 'write outage and recovery time when a member is killed' }],
+  ['takeovers', { summary: 'outage, failed calls and lost locks when the owner of a large shared directory exits' }],
   ['compare', { summary: 'kvd of this checkout, compared with another build' }],
   ['profile', { summary: 'CPU profile of the main thread, by package' }],
   ['all', { summary: 'measures every published figure, and writes the tables in the documentation' }],

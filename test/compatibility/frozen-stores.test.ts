@@ -1,6 +1,7 @@
 /** The data directories and backups of a single member of each release. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { inspect } from 'node:util';
 import { silentLogger } from '@quorate/base';
 import { Client } from '@quorate/client';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -15,14 +16,15 @@ describe.for(releasesSince('0.1.0'))('%s', (version) => {
     const { directory, manifest, open } = thaw(version);
     expect(readdirSync(join(directory, name)).includes('db.index')).toBe(isSince(version, '0.9.0'));
     const messages: string[] = [];
-    const log = (message: string): void => void messages.push(message);
+    const log = (message: string, fields?: object): void => void messages.push(`${message} ${inspect(fields)}`);
     const logger = { ...silentLogger, info: log, warn: log, with: () => logger };
     const db = await open(name, { logger, shared: name === 'killed' && isSince(version, '0.10.0') });
 
     expect(await contentsOf(db)).toEqual(manifest.store);
     expect(await db.text.get('key/1')).toBe('only in the WAL');
-    // An unreadable saved index is logged, and then rebuilt from the store.
-    expect(messages.filter((message) => message.includes('rebuilding it from the store'))).toEqual([]);
+    // The saved index is only a cache, which is rebuilt if its format has changed.
+    const rebuilds = messages.filter((message) => message.includes('rebuilding it from'));
+    expect(rebuilds.filter((message) => !message.includes('another format'))).toEqual([]);
 
     expect((await db.kv.put('new', 'v')).header.revision).toBe(manifest.store.data.revision + 1);
     const written = await contentsOf(db);

@@ -51,8 +51,8 @@ interface Alone {
   readonly ledger: Ledger;
 }
 
-async function memberAlone(valueBytes = 1_000): Promise<Alone> {
-  const cluster = await KvdCluster.create(1, flags);
+async function memberAlone(valueBytes = 1_000, memberFlags = flags): Promise<Alone> {
+  const cluster = await KvdCluster.create(1, memberFlags);
   const member = cluster.members[0]!;
   const client = new RawClient(member.endpoint);
   open.push(cluster, client);
@@ -60,7 +60,39 @@ async function memberAlone(valueBytes = 1_000): Promise<Alone> {
 }
 
 /** Starts the member with `spec` armed, and writes until it crashes. */
-async function dieAt(spec: string, { member, client, ledger }: Alone, name: string): Promise<void> {
+async function dieAt(spec: string, alone: Alone, name: string): Promise<void> {
+  const { member, client, ledger } = alone;
+  if (await startArmed(spec, alone)) await load({ client, ledger, name, callsMax });
+  await expectKilled(spec, member);
+}
+
+/**
+ * Like {@link dieAt}, with enough writes to make a save of the index due. Compactions pass the
+ * previous save, and remove some of its keys.
+ */
+async function dieInSave(spec: string, name: string, alone: Alone): Promise<void> {
+  const { member, client, ledger } = alone;
+  const write = async (): Promise<void> => {
+    const attempt = ledger.delete('first/0/4');
+    const { header, deleted } = await client.delete(attempt.key);
+    if (deleted === 0) ledger.acknowledgeAbsence(attempt, header!.revision);
+    else ledger.acknowledge([attempt], header!.revision);
+    for (let batch = 0; batch < 90; batch++) {
+      const puts = Array.from({ length: 128 }, (_, i) =>
+        ledger.put(`${i < 4 ? 'hot' : name}/${i < 4 ? 0 : batch}/${i}`),
+      );
+      const { revision } = (await client.putAll(puts.map(({ key, value }) => [key, value]))).header!;
+      ledger.acknowledge(puts, revision);
+      if (batch === 10) await client.compact(revision);
+    }
+  };
+  // A call fails if the member dies during it.
+  if (await startArmed(spec, alone)) await write().catch(() => {});
+  await expectKilled(spec, member);
+}
+
+/** Starts the member with `spec` armed, and resolves with whether it lived until it served. */
+async function startArmed(spec: string, { member, client }: Alone): Promise<boolean> {
   member.start({ env: { KVD_CRASH_AT: spec } });
   const isServing = await member.healthy().then(
     () => true,
@@ -70,8 +102,7 @@ async function dieAt(spec: string, { member, client, ledger }: Alone, name: stri
     },
   );
   if (isServing) await client.ready().catch(() => undefined);
-  if (isServing) await load({ client, ledger, name, callsMax });
-  await expectKilled(spec, member);
+  return isServing;
 }
 
 async function expectKilled(spec: string, member: KvdProcess): Promise<void> {
@@ -106,6 +137,14 @@ describe.each(Array.from({ length: rounds }, (_, i) => i + 1))('round %i: a memb
     const alone = await memberAlone();
     await dieAt(spec, alone, 'load');
     await expectWhole(alone);
+  });
+
+  test.each(crashPointsAt('save'))('%s loses nothing, and leaves a usable saved index', async (name) => {
+    const alone = await memberAlone(20, ['--heartbeat-interval', '20', '--election-timeout', '100']);
+    await dieInSave('indexAfterRename', 'first', alone);
+    await dieInSave(`${name}:${name === 'indexBetweenPieces' ? 1 + random.below(3) : 1}`, 'second', alone);
+    await expectWhole(alone);
+    expect(alone.member.log()).not.toMatch(/does not match|incomplete/);
   });
 
   test.each(crashPointsAt('recovery').filter((name) => !isTorn(name)))('%s twice loses nothing', async (name) => {

@@ -41,6 +41,10 @@ export const crashPointNames = [
   'compactBetweenBatches',
   'compactBeforeFinish',
   'compactAfterFinish',
+  // saved key index
+  'indexBetweenPieces',
+  'indexBeforeRename',
+  'indexAfterRename',
   // defragmentation
   'defragBeforeCopy',
   'defragAfterCopy',

@@ -35,6 +35,10 @@ export class Attachments<H extends Holder> {
     return this.#byKey.get(key)?.holder as H | undefined;
   }
 
+  *[Symbol.iterator](): Generator<readonly [Key, H]> {
+    for (const [key, { holder }] of this.#byKey) yield [key, holder as H];
+  }
+
   /** Attaches a key to `holder`, detaching it from any previous holder. */
   attach(holder: H, key: Key): void {
     this.detach(key);

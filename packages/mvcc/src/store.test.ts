@@ -311,6 +311,9 @@ describe('leases', () => {
     leaseOf(key: Key): LeaseId {
       return this.keys.get(key) ?? 0n;
     }
+    attachments(): Iterable<[Key, LeaseId]> {
+      return this.keys;
+    }
     attach(lease: LeaseId, key: Key): void {
       this.log.push(`+${lease}:${key}`);
       this.keys.set(key, lease);

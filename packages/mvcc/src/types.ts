@@ -221,10 +221,25 @@ export interface LeaseAttachments {
   leaseOf(key: Key): LeaseId;
   attach(lease: LeaseId, key: Key): void;
   detach(lease: LeaseId, key: Key): void;
+  /** Iterates over the attached keys. It tolerates changes, and may omit the keys that they affect. */
+  attachments(): Iterable<readonly [Key, LeaseId]>;
 }
 
 /** A no-op implementation for stores without leases. */
-export const noLeases: LeaseAttachments = { leaseOf: () => 0n, attach: () => {}, detach: () => {} };
+export const noLeases: LeaseAttachments = {
+  leaseOf: () => 0n,
+  attach: () => {},
+  detach: () => {},
+  attachments: () => [],
+};
+
+/** A serialization of the key index that is in progress. */
+export interface IndexImageWriter {
+  /** Yields pieces, or undefined at points where the caller may pause. Must not be resumed after {@link end}. */
+  readonly pieces: Generator<Buffer | undefined>;
+  /** Lets compactions continue. `isSaved` means that all pieces were stored. Only the first call counts. */
+  end(isSaved: boolean): void;
+}
 
 /** Pacing options for physical compaction. */
 export interface CompactionOptions {

@@ -98,6 +98,8 @@ export interface Runtime {
   readonly startSignal?: AbortSignal | undefined;
   /** How long the caller waits for the startup. Default: no limit. */
   readonly startTimeoutMs?: number | undefined;
+  /** Returns whether another process is waiting for the data directory, so that closing must be quick. */
+  readonly hasSuccessor?: (() => boolean) | undefined;
   /**
    * Receives the warnings of startup and membership that must be visible. Default: {@link logger}.
    */

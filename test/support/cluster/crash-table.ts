@@ -11,6 +11,7 @@ import type { CrashPointName } from '@quorate/base';
  *   hundred writes.
  * - `recovery`: startup after a crash. `torn` means that the log must end in a partially written
  *   group.
+ * - `save`: a single member with enough keys to save its index.
  * - `leader`: the leader of three members, under load or with a lagging follower.
  * - `receiver`: a lagging follower that receives a snapshot.
  */
@@ -18,6 +19,7 @@ export type CrashSite =
   | { readonly at: 'alone'; readonly passes: number }
   | { readonly at: 'recovery'; readonly torn: boolean }
   | { readonly at: 'leader'; readonly passes: number }
+  | { readonly at: 'save' }
   | { readonly at: 'receiver' };
 
 const alone = (passes: number): CrashSite => ({ at: 'alone', passes });
@@ -59,6 +61,9 @@ export const crashSites: Readonly<Record<CrashPointName, CrashSite>> = {
   compactBetweenBatches: alone(4),
   compactBeforeFinish: alone(4),
   compactAfterFinish: alone(4),
+  indexBetweenPieces: { at: 'save' },
+  indexBeforeRename: { at: 'save' },
+  indexAfterRename: { at: 'save' },
   // Reached once per defragmentation, which the load generator requests periodically.
   defragBeforeCopy: alone(3),
   defragAfterCopy: alone(3),

@@ -181,7 +181,7 @@ export class TestStateMachine {
       logger: silentLogger,
       meter: silentMeter,
       crash: options.crash ?? noCrashPoints,
-      leases: { leaseOf: () => 0n, attach: () => {}, detach: () => {} },
+      leases: { leaseOf: () => 0n, attach: () => {}, detach: () => {}, attachments: () => [] },
       checksum: byteSum,
       compaction: { batchLimit: 2 },
       onFatal: (error) => fatals.push(error),

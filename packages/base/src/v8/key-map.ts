@@ -37,9 +37,13 @@ export class KeyMap<V> {
     return wasThere;
   }
 
-  /** Iterates over the entries in no particular order. */
+  /** Iterates over the entries in no particular order. It may omit those that are added in the meantime, so that it ends. */
   *[Symbol.iterator](): IterableIterator<[Key, V]> {
-    yield* this.#short;
+    let left = this.#short.size;
+    for (const entry of this.#short) {
+      if (left-- === 0) break;
+      yield entry;
+    }
     for (const [piece, map] of this.#long ?? []) for (const [rest, value] of map) yield [piece + rest, value];
   }
 

@@ -63,7 +63,7 @@ test('a saved and reloaded index behaves like the original', () => {
       const read = new TreeIndex();
       const image = new IndexImage(read.versions);
       // Pieces read from a file can have any alignment.
-      for (const piece of encodeIndex(index, (name) => leases.get(name) ?? 0n)) {
+      for (const piece of encodeIndex(index, { current: () => leases, of: () => 0n })) {
         if (piece !== undefined) image.add(Buffer.concat([Buffer.alloc(3), piece]).subarray(3));
       }
       const attached = new Map<string, bigint>();

@@ -48,12 +48,12 @@ export function startOwner(
     isLeaving,
     watchLoop: () => (options.thread === true ? undefined : platform.watchOwnerLoop?.(logs.notices)),
     listen: (methods) => storage.listen!(methods, logs),
-    startReplica: (isLeavingNow, onOwnerWait) => {
+    startReplica: (isLeavingNow, onOwnerWait, hasSuccessor) => {
       const onWait: ReplicaContext['onWait'] = (obstacle) => {
         context.onWait(obstacle);
         onOwnerWait(obstacle);
       };
-      return start({ ...context, isLeaving: isLeavingNow, onWait });
+      return start({ ...context, isLeaving: isLeavingNow, onWait, hasSuccessor });
     },
   });
 }

@@ -59,15 +59,17 @@ interface CoalescedRead {
 
 /**
  * Reads each extent, returning fewer bytes only at the end of the file. The results may share
- * memory and must not be modified. If `memory` is given, they are valid until it is reused.
+ * memory and must not be modified. If `memory` is given, they are valid until it is reused. A read
+ * also covers gaps of up to `gapBytes` between extents.
  */
 export async function readExtents(
   file: ReadableFile,
   extents: readonly Extent[],
   memory: ReadBuffer = new ReadBuffer(),
+  gapBytes = 0,
 ): Promise<Buffer[]> {
   const found = new Array<Buffer>(extents.length);
-  const runs = runsOf(extents);
+  const runs = runsOf(extents, gapBytes);
   const target = memory.take(runs.reduce((sum, { length }) => sum + length, 0));
   let end = 0;
   const reads = runs.map(async (run) => {
@@ -87,14 +89,14 @@ function take({ position, indexes }: CoalescedRead, bytes: Buffer, extents: read
   }
 }
 
-function runsOf(extents: readonly Extent[]): CoalescedRead[] {
+function runsOf(extents: readonly Extent[], gapBytes: number): CoalescedRead[] {
   const order = extents.map((_, index) => index).sort((a, b) => extents[a]!.position - extents[b]!.position);
   const runs: CoalescedRead[] = [];
   let last: CoalescedRead | undefined;
   for (const index of order) {
     const { position, length } = extents[index]!;
     const end = position + length;
-    const reach = last === undefined ? 0 : last.position + last.length * (1 + gapShare);
+    const reach = last === undefined ? 0 : last.position + last.length * (1 + gapShare) + gapBytes;
     if (last !== undefined && position <= reach && end - last.position <= readBytesMax) {
       last.length = Math.max(last.length, end - last.position);
       last.indexes.push(index);
