@@ -51,6 +51,7 @@ export const directReads: readonly Bug[] = [
   },
   {
     ...common,
+    test: readerTest,
     id: 'direct-read-outlives-table',
     fault: 'The published lease stays in place after the member has dropped its table.',
     file: table,
