@@ -96,10 +96,10 @@ export function readRowKey(place: ByteRange): Revision {
   const length = end - at;
   const isLong = length === revisionKeyLength + 1 && bytes[at + revisionKeyLength] === tombstoneMark;
   if (!isLong && length !== revisionKeyLength) return parseRowKey(bytes.toString('latin1', at, end));
-  const main = bytes.readUInt32BE(at) * twoTo32 + bytes.readUInt32BE(at + 4);
-  const isPlain = bytes[at + 8] === separator && bytes.readUInt32BE(at + 9) === 0 && Number.isSafeInteger(main);
+  const main = getUint32(bytes, at) * twoTo32 + getUint32(bytes, at + 4);
+  const isPlain = bytes[at + 8] === separator && getUint32(bytes, at + 9) === 0 && Number.isSafeInteger(main);
   // parseRowKey throws the error for an invalid one.
-  return isPlain ? { main, sub: bytes.readUInt32BE(at + 13) } : parseRowKey(bytes.toString('latin1', at, end));
+  return isPlain ? { main, sub: getUint32(bytes, at + 13) } : parseRowKey(bytes.toString('latin1', at, end));
 }
 
 /** Encodes a revision in etcd's 17-byte format, for the compaction marks. */
@@ -119,6 +119,10 @@ function setUint32(target: Buffer, at: number, value: number): void {
   target[at + 1] = value >>> 16;
   target[at + 2] = value >>> 8;
   target[at + 3] = value;
+}
+
+function getUint32(source: Buffer, at: number): number {
+  return ((source[at]! << 24) | (source[at + 1]! << 16) | (source[at + 2]! << 8) | source[at + 3]!) >>> 0;
 }
 
 function uint64At(key: Key, at: number): number {

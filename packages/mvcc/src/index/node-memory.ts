@@ -13,6 +13,9 @@ const nodeBytes = 1536;
 const blockShift = 8;
 const blockMask = (1 << blockShift) - 1;
 
+/** Size of a buffer that adjacent loaded leaves share. It is small, because any of them retains all of it. */
+const sharedBytes = 32 * 1024;
+
 /** A block of memory, viewed as 32-bit words and as bytes. */
 export interface NodeBlock {
   readonly words: Int32Array;
@@ -25,6 +28,8 @@ export class NodeMemory {
   readonly #blocks: NodeBlock[] = [];
   readonly #free: number[] = [];
   #taken = 0;
+  #shared = Buffer.alloc(0);
+  #sharedEnd = 0;
 
   /** Number of allocated slots. */
   get inUse(): number {
@@ -40,6 +45,16 @@ export class NodeMemory {
       this.#blocks.push({ words: new Int32Array(memory), bytes: Buffer.from(memory) });
     }
     return this.#taken++;
+  }
+
+  /** Allocates bytes that the garbage collector frees. Millions of keys load faster than with a buffer per node. */
+  takeBytes(sizeBytes: number): { readonly bytes: Buffer; readonly at: number } {
+    if (this.#sharedEnd + sizeBytes > this.#shared.length) {
+      this.#shared = Buffer.allocUnsafeSlow(Math.max(sharedBytes, sizeBytes));
+      this.#sharedEnd = 0;
+    }
+    this.#sharedEnd += sizeBytes;
+    return { bytes: this.#shared, at: this.#sharedEnd - sizeBytes };
   }
 
   /** Frees a slot. */
