@@ -242,7 +242,7 @@ export class EmbeddedApp<OwnHost extends Host = Host> extends SimApp {
       const reason = fields?.['reason'];
       check(message, fields);
       this.host.cluster.trace.add(`${this.name} warns: ${message}${reason === undefined ? '' : `: ${reason}`}`);
-      this.hasFoundForeignLeader ||= String(reason).includes('start it with an empty data directory');
+      this.hasFoundForeignLeader ||= /start (it|the replica) with an empty data/.test(String(reason));
       const isBadData = /^the (data|store) of this replica (must not serve|is corrupt)/.test(message);
       if (isBadData && !String(reason).includes('is a copy of')) this.quarantined(reason);
     };
