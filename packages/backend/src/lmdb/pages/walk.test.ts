@@ -132,6 +132,29 @@ describe('walking a data file without lmdb', slow, () => {
     expect(read.size).toBeGreaterThan(0);
   });
 
+  test('lists the keys of the key bucket in file order, or reports a problem after any page is replaced', async () => {
+    const expected = [...written.keys()].filter((name) => name.startsWith(`${buckets.key.id}:`)).sort();
+    const list = async (bytes: Buffer): Promise<string[] | 'corrupt'> => {
+      const names: string[] = [];
+      let isCorrupt = false;
+      await walkLmdbFile(await fileOf(bytes), {
+        keyVisitor: {
+          key: (key) => names.push(`${buckets.key.id}:${key.bytes.toString('latin1', key.at, key.end)}`),
+          end: () => {},
+        },
+        onProblem: () => (isCorrupt = true),
+      });
+      return isCorrupt ? 'corrupt' : names.sort();
+    };
+    expect(await list(whole)).toEqual(expected);
+    for (let at = 2 * 4_096; at < whole.length; at += 4_096) {
+      // Each page keeps its header, so only the key ranges and the totals can tell.
+      const changed = Buffer.from(whole);
+      whole.copy(changed, at + 20, at - 4_096 + 20, at);
+      expect([expected, 'corrupt'], `page at ${at}`).toContainEqual(await list(changed));
+    }
+  });
+
   test('reports truncation, or the reference to the first missing page', async () => {
     for (const share of [0.1, 0.5, 0.9]) {
       const { problems } = await walk(whole.subarray(0, Math.floor(whole.length * share)));
