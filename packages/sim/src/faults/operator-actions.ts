@@ -4,6 +4,7 @@
  */
 import { services } from '@quorate/proto';
 import { chance, logUniform, pick } from '../cluster/random.ts';
+import { rootMetadata } from '../cluster/requests.ts';
 import type { FaultContext, FaultType } from './injector.ts';
 
 export const operatorActions: readonly FaultType[] = [
@@ -23,8 +24,13 @@ function compact({ cluster, victim, random }: FaultContext): string | undefined 
   return `${victim.name} is asked to compact at revision ${revision}`;
 }
 
-function defragment({ cluster, victim }: FaultContext): string | undefined {
+/** An erasure includes a defragmentation of every member. */
+function defragment({ cluster, victim, random }: FaultContext): string | undefined {
   if (victim.running === undefined) return undefined;
+  if (chance(random, 50)) {
+    cluster.requests.stream(victim, services.maintenance.methods.eraseHistory, {}, rootMetadata, () => true);
+    return `${victim.name} is asked to erase the history`;
+  }
   void cluster.requests.send(victim, services.maintenance.methods.defragment, {});
   return `${victim.name} is asked to defragment`;
 }
