@@ -235,7 +235,7 @@ export const noLeases: LeaseAttachments = {
 
 /** A serialization of the key index that is in progress. */
 export interface IndexImageWriter {
-  /** Yields pieces, or undefined at points where the caller may pause. Must not be resumed after {@link end}. */
+  /** Yields borrowed pieces, or undefined where the caller may pause. Must not be resumed after {@link end}. */
   readonly pieces: Generator<Buffer | undefined>;
   /** Lets compactions continue. `isSaved` means that all pieces were stored. Only the first call counts. */
   end(isSaved: boolean): void;

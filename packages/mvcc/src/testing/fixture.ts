@@ -83,6 +83,15 @@ export class Fixture {
     return this.reopen(indexRestore);
   }
 
+  /** Returns copies of the pieces of the current index. */
+  savedPieces(): Buffer[] {
+    const image = this.store.imageOfIndex()!;
+    const pieces: Buffer[] = [];
+    for (const piece of image.pieces) if (piece !== undefined) pieces.push(Buffer.from(piece));
+    image.end(true);
+    return pieces;
+  }
+
   put(key: Key, value = '', lease = 0n): number {
     const txn = this.store.write();
     const revision = txn.put(key, Buffer.from(value), lease);
