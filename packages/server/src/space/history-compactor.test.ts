@@ -14,6 +14,7 @@ test.each([
   'a %s member that is 300 bytes short of %s and has %i bytes of history compacts: %s',
   (embedded, shortage, historyBytes, compacts) => {
     const propose = vi.fn();
+    const yieldToCompaction = vi.fn();
     const store = {
       historyBytes,
       historyCount: 10,
@@ -25,10 +26,11 @@ test.each([
     const compactor = new HistoryCompactor({
       config: { embedded, compactOnNoSpace: true },
       runtime: { clock: new ManualClock(), logger: silentLogger },
-      live: { isServing: true, state: { store, backend: { sizeInUseBytes: () => 1_300 } } },
+      live: { isServing: true, yieldToCompaction, state: { store, backend: { sizeInUseBytes: () => 1_300 } } },
       quota: { limitBytes: 1_000 },
       propose,
     } as unknown as HistoryCompactorOptions);
     expect([compactor.freeSpace(shortage), propose.mock.calls.length]).toEqual([compacts, Number(compacts)]);
+    expect(yieldToCompaction).toHaveBeenCalledTimes(Number(compacts));
   },
 );
