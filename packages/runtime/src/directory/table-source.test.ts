@@ -1,9 +1,9 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, linkSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buckets, lmdbBackendFactory } from '@quorate/backend';
 import { noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
-import { nodeClock } from '@quorate/base/node';
+import { nodeClock, PinnedDirectory } from '@quorate/base/node';
 import { recordOf, rowKey, sealRecord } from '@quorate/mvcc';
 import { longLivedSlab } from '@quorate/proto';
 import { expect, onTestFinished, test } from 'vitest';
@@ -16,7 +16,8 @@ async function openStore() {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-source-'));
   const common = { clock: nodeClock, logger: silentLogger, meter: silentMeter, crash: noCrashPoints };
   const backend = await lmdbBackendFactory({ directory, ...common }).open('db');
-  const source = tableSource(directory);
+  const pinned = new PinnedDirectory(directory);
+  const source = tableSource(pinned);
   const put = (main: number, key = rowKey(main, 0, false)): void =>
     backend.put(buckets.key, rowKey(main, 0, false), sealRecord(key, recordAt(main), source.checksum, longLivedSlab()));
   for (let main = 1; main <= 30; main++) put(main);
@@ -25,6 +26,7 @@ async function openStore() {
   const file = (await source.openRows(table))!;
   onTestFinished(async () => {
     file.close();
+    pinned.close();
     await backend.close();
     rmSync(directory, { recursive: true });
   });
@@ -32,7 +34,7 @@ async function openStore() {
     const row = file.read(main, 0, sizeBytesMax);
     return row && recordOf(row).equals(recordAt(main));
   };
-  return { backend, table, file, put, read };
+  return { directory, source, backend, table, file, put, read };
 }
 
 test('reads small and large rows, also again after others have taken their place in its buffer', async () => {
@@ -65,4 +67,21 @@ test('finds nothing in a file that a defragmentation has replaced and truncated'
   expect(file.isReplaced()).toBe(false);
   await backend.defragment(nodeClock);
   expect([file.isReplaced(), read(3)]).toEqual([true, undefined]);
+});
+
+test('notices that a defragmentation has replaced a file that has a hard link', async () => {
+  const { directory, backend, file } = await openStore();
+  linkSync(join(directory, 'db'), join(directory, 'backup'));
+  await backend.defragment(nodeClock);
+  expect(file.isReplaced()).toBe(true);
+});
+
+test("does not open the store of another directory that has taken its directory's place", async () => {
+  const { directory, source, table } = await openStore();
+  renameSync(directory, `${directory}.moved`);
+  cpSync(`${directory}.moved`, directory, { recursive: true });
+  const file = await source.openRows(table);
+  rmSync(directory, { recursive: true });
+  renameSync(`${directory}.moved`, directory);
+  expect(file).toBeUndefined();
 });

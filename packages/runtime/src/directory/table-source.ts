@@ -1,9 +1,10 @@
 /** Gives a direct reader the rows of a store that another thread or process is writing, and the memory of its key table. */
-import { closeSync, fstatSync } from 'node:fs';
+import { closeSync, fstatSync, statSync } from 'node:fs';
 import { platform } from 'node:os';
 import { join } from 'node:path';
 import { buckets, openForReads, type ReadAt, RowFinder, readerOf } from '@quorate/backend';
 import { libcFunction, loadPointers } from '@quorate/base/libc';
+import type { PinnedDirectory } from '@quorate/base/node';
 import { type Checksum, RowReader, rowKey, writeRowKey } from '@quorate/mvcc';
 import { type KeyTable, type RowFile, storeName, type TableSource } from '@quorate/server';
 import { acceleratedCrc32c } from '../platform/native-crc.ts';
@@ -17,18 +18,21 @@ const cachedPages = { branches: 2_048, leaves: 1 };
 const chunkBytes = 64 * 1024;
 const RWF_NOWAIT = 8;
 
-/** Without a `dataDir`, the store is in memory. Without a `socket`, the directory is not shared. */
-export function tableSource(dataDir?: string, socket?: SocketPath): TableSource {
+/** Without a `directory`, the store is in memory. Without a `socket`, the directory is not shared. */
+export function tableSource(directory?: PinnedDirectory, socket?: SocketPath): TableSource {
   const checksum = acceleratedCrc32c();
-  // On Windows, a file that is open cannot be replaced.
-  const path = dataDir === undefined || platform() === 'win32' ? undefined : join(dataDir, storeName);
   return {
     checksum,
     async openRows(table) {
-      const descriptor = path === undefined ? undefined : attempt(() => openForReads(path));
+      // On Windows, a file that is open cannot be replaced.
+      if (directory === undefined || platform() === 'win32') return undefined;
+      // Another directory at the same path may have other values at the same revisions.
+      const descriptor = attempt(() => directory.useSync((root) => openForReads(join(root, storeName))));
       if (descriptor === undefined) return undefined;
       const read = await cachedReaderOf(descriptor).catch(() => readerOf(descriptor));
-      return attempt(() => new StoreFile(descriptor, read, checksum, table));
+      const file = attempt(() => new StoreFile(join(directory.path, storeName), descriptor, read, checksum, table));
+      if (file === undefined) closeSync(descriptor);
+      return file;
     },
     map: async (address, renew) => socket && mapMemory(socket, address, renew).catch(() => undefined),
   };
@@ -36,6 +40,7 @@ export function tableSource(dataDir?: string, socket?: SocketPath): TableSource 
 
 /** It pins no commit, so any page may be reused while it is read. Errors are left for the member to report. */
 class StoreFile implements RowFile {
+  readonly #path: string;
   readonly #descriptor: number;
   readonly #finder: RowFinder;
   readonly #reader: RowReader;
@@ -51,11 +56,13 @@ class StoreFile implements RowFile {
   #checkedRevision = Number.NaN;
 
   constructor(
+    path: string,
     descriptor: number,
     read: ReadAt,
     checksum: Checksum,
     table: Pick<KeyTable, 'revision' | 'rowBufferBytes'>,
   ) {
+    this.#path = path;
     this.#descriptor = descriptor;
     this.#finder = new RowFinder(read, cachedPages.branches, cachedPages.leaves);
     this.#reader = new RowReader(checksum);
@@ -74,7 +81,8 @@ class StoreFile implements RowFile {
   }
 
   isReplaced(): boolean {
-    return fstatSync(this.#descriptor).nlink === 0;
+    const bigint = true;
+    return attempt(() => statSync(this.#path, { bigint }).ino !== fstatSync(this.#descriptor, { bigint }).ino) ?? true;
   }
 
   close(): void {
