@@ -79,6 +79,7 @@ const workloadCases: Record<string, Case[]> = {
       /waiting for a local read on m1, and a direct read/,
       () => vi.spyOn(DirectReader.prototype, 'read').mockReturnValue(undefined),
     ],
+    [/stale read: m1 returned a corrupt value/, corruptDirectReads],
   ],
   membership: [
     [/waiting for a leader/, (cluster) => override(cluster, 'leader', () => undefined)],
@@ -303,6 +304,16 @@ function delayReads({ requests, scheduler }: SimCluster): void {
     if (method.path !== range.path && method.path !== txn.path) return stream(host, method, ...rest);
     return scheduler.after(1, () => stream(host, method, ...rest)).cancel;
   };
+}
+
+function corruptDirectReads(): void {
+  const { read } = DirectReader.prototype;
+  vi.spyOn(DirectReader.prototype, 'read').mockImplementation(function (this: DirectReader, ...args) {
+    return read.apply(this, args)?.then((page) => {
+      (page.kvs[0] as KeyValue | undefined)?.value.fill(0);
+      return page;
+    });
+  });
 }
 
 /** Lets `change` modify each range response, including those that bypass `requests.send`. */

@@ -4,6 +4,7 @@ import type { Bug } from '../bug.ts';
 const publisher = 'packages/server/src/direct/table-publisher.ts';
 const table = 'packages/server/src/direct/key-table.ts';
 const reader = 'packages/server/src/direct/direct-reader.ts';
+const publisherTest = 'packages/server/src/direct/table-publisher.test.ts';
 const tableTest = 'packages/server/src/direct/key-table.test.ts';
 const readerTest = 'packages/quorate/src/replicas/attached-channel.test.ts';
 const common = { violates: 'safety', needsLocalReads: true } as const;
@@ -32,6 +33,33 @@ export const directReads: readonly Bug[] = [
     file: publisher,
     from: 'revokesLease(): void {',
     to: 'revokesLease(): void { return;',
+  },
+  {
+    ...common,
+    test: publisherTest,
+    id: 'direct-read-misses-other-entries',
+    fault: 'A pending change of users, alarms or members marks nothing.',
+    file: publisher,
+    from: 'effectsOf(entry, this);',
+    to: 'const all = (): void => this.affectsAll(); effectsOf(entry, { changesKey: (key) => this.changesKey(key), deletesRange: all, revokesLease: all, affectsAll() {} });',
+  },
+  {
+    ...common,
+    test: publisherTest,
+    id: 'direct-read-misses-replaced-tail',
+    fault: 'Entries that replace those of a deposed leader mark nothing.',
+    file: publisher,
+    from: 'this.#index = appliedIndex;',
+    to: '',
+  },
+  {
+    ...common,
+    test: publisherTest,
+    id: 'direct-read-ignores-pending-snapshot',
+    fault: 'The member examines its log while a snapshot is replacing it.',
+    file: publisher,
+    from: ' || rawNode.hasPendingSnapshot',
+    to: '',
   },
   {
     ...common,

@@ -223,6 +223,10 @@ export class LocalReaders extends BaseWorkload {
   /** Requires that the keys had the state `found` at one revision during the read. */
   #check(host: SimMember, floor: number, names: readonly string[], found: readonly (KeyValue | undefined)[]): void {
     const { truth } = this.context.cluster;
+    for (const [i, kv] of found.entries()) {
+      if (kv !== undefined && truth.recordAt(names[i]!, kv.modRevision)?.value.equals(kv.value) === false)
+        this.#fail(host, `a corrupt value of ${names[i]}`, floor);
+    }
     for (const revision of truth.revisions(floor, truth.lastRevision)) {
       if (names.every((name, i) => truth.recordAt(name, revision)?.modRevision === found[i]?.modRevision)) return;
     }
