@@ -153,6 +153,24 @@ test('opens a new session if the first attempt finds it expired', async () => {
   expect(calls).toEqual(['open', '1.0.1.0', 'open', '2.0.1.0']);
 });
 
+test('resends the writes of an expired session before those that began later', async () => {
+  const { clock, client, network, put, succeeds } = scripted();
+  await succeeds(put());
+  const serve = network.serveUnary;
+  const applied: string[] = [];
+  network.serveUnary = async (endpoint, path, request) => {
+    const isWrite = path.startsWith('/quoratepb.') && path !== openSessionMethod.path;
+    const write = isWrite ? IdentifiedWrite.decode(request) : undefined;
+    await sleep(clock, 10);
+    if (write?.requestId?.session === 1) throw errorOf('requestIdExpired');
+    if (write !== undefined) applied.push(String(write.put!.value));
+    return serve(endpoint, path, request);
+  };
+  const values = ['0', '1', '2', '3', '4', '5'];
+  await succeeds(Promise.all(values.map((value, i) => sleep(clock, 3 * i).then(() => client.kv.put('k', value)))));
+  expect(applied).toEqual(values);
+});
+
 test('replaces a session that could expire during a write', async () => {
   const { clock, calls, put, succeeds } = scripted();
   await succeeds(put());

@@ -18,7 +18,8 @@ type NeedsLogin = (failure: unknown) => boolean;
 interface Opening {
   readonly connection: unknown;
   readonly abort: AbortController;
-  readonly waiters: Set<(failure: unknown) => void>;
+  /** Maps each write to whether it is resent, and so began before those that are not. */
+  readonly waiters: Map<(failure: unknown) => void, boolean>;
 }
 
 /** Intervals between requests to an endpoint that does not offer sessions. */
@@ -101,12 +102,16 @@ export class WriteSession {
    *
    * It also rejects with a failure for which `needsLogin` is true. The writes then open the session
    * with new credentials, instead of being sent without IDs.
+   *
+   * The writes in flight of an expired session are rejected one by one, while new ones arrive. They
+   * pass `isResent`, and are resumed first.
    */
   open(
     connection: unknown,
     open: OpenSession | undefined,
     { timeoutMs, signal }: Limits,
     needsLogin: NeedsLogin = () => false,
+    isResent = false,
   ): Promise<void> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
@@ -130,7 +135,7 @@ export class WriteSession {
       const hasEnd = timeoutMs !== undefined && timeoutMs !== Number.POSITIVE_INFINITY;
       const timer = hasEnd ? this.#clock.after(timeoutMs, expire) : undefined;
       signal?.addEventListener('abort', abort, { once: true });
-      opening.waiters.add(resume);
+      opening.waiters.set(resume, isResent);
     });
   }
 
@@ -147,12 +152,13 @@ export class WriteSession {
   }
 
   #begin(connection: unknown, open: OpenSession, needsLogin: NeedsLogin): Opening {
-    const opening: Opening = { connection, abort: new AbortController(), waiters: new Set() };
+    const opening: Opening = { connection, abort: new AbortController(), waiters: new Map() };
     this.#opening = opening;
     this.opened = this.#request(open, opening.abort.signal, needsLogin).then(async (failure) => {
       // New writes keep joining until the earlier ones have been sent.
       while (opening.waiters.size > 0) {
-        for (const resume of opening.waiters) resume(failure);
+        for (const [resume, isResent] of opening.waiters) if (isResent) resume(failure);
+        for (const resume of opening.waiters.keys()) resume(failure);
         await undefined;
       }
       this.#end(opening);
