@@ -3,12 +3,15 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, wr
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
+import { offlineDefragmentAdvice } from '@quorate/backend';
 import { silentLogger } from '@quorate/base';
 import { freeUrl } from '@quorate/base/testing';
 import { Client, type ErasureProgress, type OpenOptions, open, type Quorate } from '@quorate/quorate';
 import { Collection } from '@quorate/recipes/collection';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { runKvctlHere } from '../support/cli/kvctl.ts';
+
+vi.mock('../../packages/backend/src/lmdb/platform.ts', { spy: true });
 
 const secret = 'lovelace';
 const listening = { listenClientUrls: ['http://127.0.0.1:0'] };
@@ -211,6 +214,18 @@ test.for(['db.damaged', 'set-aside/20270101T000000Z'])('%s fails an erasure unti
   await expect(db.eraseHistory()).rejects.toThrow(`member a: it has set-aside data; check and delete ${name} in`);
   rmSync(path, { recursive: true });
   await db.eraseHistory();
+});
+
+test('on Windows, an erasure fails with the procedure to follow, and a new backup is clean', async () => {
+  const { start, directory, filesWith } = setUp();
+  vi.mocked(offlineDefragmentAdvice).mockReturnValue('kvctl defrag --data-dir');
+  onTestFinished(() => void vi.mocked(offlineDefragmentAdvice).mockReset());
+  const db = await start('a');
+  await addAndDeleteUser(db);
+  await expect(db.eraseHistory()).rejects.toThrow(/member a: Windows cannot .* restore it into new data directories/);
+  await db.backup(join(directory, 'backup.db'));
+  expect(filesWith(secret)).not.toContain('backup.db');
+  await expectCurrentData(db);
 });
 
 test('a replica without a seat erases its fleet under writes, once its own set-aside data is gone', async () => {

@@ -17,6 +17,10 @@ export const erasurePollMs = 20;
 /** How long an erasure waits for a member that applies nothing. */
 export const erasureStallMs = 30_000;
 
+const cannotReplaceStore =
+  'Windows cannot replace an open store, so its files still have the data. New backups do not: ' +
+  'take one, restore it into new data directories, and delete the old ones';
+
 export interface LocalEraserOptions {
   readonly runtime: Pick<Runtime, 'backends' | 'clock' | 'disk' | 'logger'>;
   readonly consensus: Pick<Consensus, 'purgeLog'>;
@@ -91,6 +95,8 @@ export class LocalEraser {
     const { clock, logger } = runtime;
     // A snapshot may have replaced the store since the previous step.
     await this.#commitRemovals(index);
+    // The usual advice, an offline defragmentation, would leave the data in the WAL.
+    if (runtime.backends.defragmentAdvice !== undefined) return { error: cannotReplaceStore };
     await defragmenter.run();
     await live.discardSavedIndex();
     const last = wal.cut();
