@@ -69,6 +69,8 @@ export class SeatKeeper implements SeatedMember {
   readonly #backoff: ReplacementBackoff;
   #recentCommit = { index: 0, atMs: Number.NEGATIVE_INFINITY };
   #leaderChangedMs: number;
+  /** When a replica last reported between two incarnations, so while its data may be deleted or set aside. */
+  #unidentifiedReportMs = Number.NEGATIVE_INFINITY;
   #isBusy = false;
 
   constructor({ parts, absences, addresses, executor, locator }: Automation, settings: FleetSettings) {
@@ -162,7 +164,16 @@ export class SeatKeeper implements SeatedMember {
     const seatless = this.#seatlessReports();
     const replicaCount = status.replicas.length + seatless.length;
     if (listsReplicas) status.replicas.push(...seatless.map(seatlessInfoOf));
-    return { status, replicaCount, hasAllReports: view.isNewLeader !== true };
+    const hasAllReports = view.isNewLeader !== true && !(listsReplicas && this.#hasRetiringReplica());
+    return { status, replicaCount, hasAllReports };
+  }
+
+  /** Whether a running replica has lost its seat, and has yet to report what became of its data. */
+  #hasRetiringReplica(): boolean {
+    const { members } = this.#options.live.state;
+    const isFormerMember = ({ memberId, atMs }: Report): boolean =>
+      members.wasRemoved(memberId) && this.#isRecent(atMs);
+    return this.#isRecent(this.#unidentifiedReportMs) || [...this.#reports.values()].some(isFormerMember);
   }
 
   /** Lets a waiting voter go if a quorum stays behind. Later requests no longer count on it. */
@@ -183,8 +194,11 @@ export class SeatKeeper implements SeatedMember {
 
   #record(request: PeerSeatRequest): void {
     const { live, runtime } = this.#options;
-    const { replica, memberId } = request;
-    if (replica === undefined) return;
+    const { replica, memberId, listsReplicas } = request;
+    if (replica === undefined) {
+      if (!listsReplicas) this.#unidentifiedReportMs = runtime.clock.nowMs();
+      return;
+    }
     const isKnown = this.#reports.has(replica.incarnation) || live.state.members.has(memberId);
     if (!isKnown && this.#reports.size >= reportsMax) return;
     const peerUrls = sortedPeerUrls(replica.peerUrls);

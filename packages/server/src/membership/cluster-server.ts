@@ -25,6 +25,7 @@ import {
   type MemberUpdateRequest,
   MemberUpdateResponse,
   PeerPromoteResponse,
+  type PeerSeatResponse,
 } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
@@ -47,6 +48,9 @@ import { checkedPeerUrls, sortedPeerUrls } from './peer-urls.ts';
 /** Delay before retrying a request that did not reach the leader. */
 const retryDelayMs = 50;
 
+/** The status of a fleet, and whether it lists every replica that is in contact with the leader. */
+export type FleetListing = Pick<PeerSeatResponse, 'status' | 'hasAllReports'>;
+
 export interface ClusterServerOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
@@ -64,7 +68,7 @@ export class ClusterServer {
   readonly #options: ClusterServerOptions;
   readonly #promoted: Counter;
   readonly #changes: MembershipChanges;
-  #fleetStatus: (() => Promise<FleetStatusResponse>) | undefined;
+  #fleetStatus: (() => Promise<FleetListing>) | undefined;
 
   constructor(options: ClusterServerOptions, changes: MembershipChanges) {
     this.#options = options;
@@ -93,10 +97,15 @@ export class ClusterServer {
 
   /** Serves the FleetStatus method. The response is empty unless a handler has been set. */
   async fleetStatus(): Promise<FleetStatusResponse> {
-    return FleetStatusResponse.create({ ...(await this.#fleetStatus?.()), header: this.#options.headers.header(0) });
+    const { status } = await this.fleetListing();
+    return FleetStatusResponse.create({ ...status, header: this.#options.headers.header(0) });
   }
 
-  setFleetStatusHandler(handler: () => Promise<FleetStatusResponse>): void {
+  async fleetListing(): Promise<FleetListing> {
+    return (await this.#fleetStatus?.()) ?? { status: undefined, hasAllReports: true };
+  }
+
+  setFleetStatusHandler(handler: () => Promise<FleetListing>): void {
     this.#fleetStatus = handler;
   }
 

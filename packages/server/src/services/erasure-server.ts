@@ -25,6 +25,7 @@ import type { LiveState } from '../state/live-state.ts';
 /** Written and deleted to create a revision without other tombstones. Its lease removes it after an interruption. */
 const marker = { key: '\0quorate/erasure', value: 'null', ttl: 60 } as const;
 const pollTimeoutMs = 10_000;
+const fleetPollMs = 250;
 /** An erasure starts over if a member has joined, which may have received old data. */
 const passesMax = 3;
 
@@ -35,7 +36,7 @@ export interface ErasureServerOptions {
   readonly reads: Pick<ReadIndex, 'confirm'>;
   readonly features: Pick<FeatureGate, 'propose'>;
   readonly live: Pick<LiveState, 'appliedIndex' | 'current' | 'state'>;
-  readonly cluster: Pick<ClusterServer, 'fleetStatus'>;
+  readonly cluster: Pick<ClusterServer, 'fleetListing'>;
   readonly eraser: Pick<LocalEraser, 'poll'>;
   /** Returns an in-process client with the credentials of `call`. */
   readonly connect: (call: ServerCall) => Caller;
@@ -69,7 +70,7 @@ export class ErasureServer {
         report(step, nameOf(member));
         await this.#finishStep(member, query, call);
       }
-      if (step === 'check') await this.#checkFleet();
+      if (step === 'check') await this.#checkFleet(call);
       return members.map(({ id }) => id);
     };
     await onAll('check');
@@ -119,11 +120,25 @@ export class ErasureServer {
     });
   }
 
-  /** A replica without a seat has no data but what it has set aside. */
-  async #checkFleet(): Promise<void> {
-    const { replicas } = await this.#options.cluster.fleetStatus();
-    const replica = replicas.find(({ role, setAside }) => setAside > 0 && role !== 'voter');
-    if (replica !== undefined) throw failure(replica.name, 'it has set-aside data; check and delete it');
+  /**
+   * A replica that reports without a seat has no data but what it has set aside. Waits until a new
+   * leader has all reports, and until the replicas that have lost their seats have cleared their data.
+   */
+  async #checkFleet(call: ServerCall): Promise<void> {
+    const { cluster, runtime } = this.#options;
+    const untilMs = runtime.clock.nowMs() + erasureStallMs;
+    while (!call.cancelled) {
+      const { status, hasAllReports } = await cluster.fleetListing();
+      const replica = status?.replicas.find(({ role, setAside }) => setAside > 0 && role !== 'voter');
+      if (replica !== undefined) throw failure(replica.name, 'it has set-aside data; check and delete it');
+      if (hasAllReports) return;
+      if (runtime.clock.nowMs() > untilMs) {
+        const reason = 'a replica is still giving up its seat, or the leader keeps changing';
+        throw new StatusError(Status.FAILED_PRECONDITION, `cannot erase the history: ${reason}; try again`);
+      }
+      await sleep(runtime.clock, fleetPollMs);
+    }
+    throw new KvError('requestCanceled');
   }
 }
 
