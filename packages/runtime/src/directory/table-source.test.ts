@@ -22,7 +22,13 @@ async function openStore() {
     backend.put(buckets.key, rowKey(main, 0, false), sealRecord(key, recordAt(main), source.checksum, longLivedSlab()));
   for (let main = 1; main <= 30; main++) put(main);
   await backend.commit().done;
-  const table = { revision: 30, rowBufferBytes: 40_000 };
+  const table = {
+    revision: 30,
+    rowBufferBytes: 40_000,
+    get inode(): number {
+      return backend.inode!;
+    },
+  };
   const file = (await source.openRows(table))!;
   onTestFinished(async () => {
     file.close();
@@ -74,6 +80,13 @@ test('notices that a defragmentation has replaced a file that has a hard link', 
   linkSync(join(directory, 'db'), join(directory, 'backup'));
   await backend.defragment(nodeClock);
   expect(file.isReplaced()).toBe(true);
+});
+
+test("does not open another file that has taken the store's place", async () => {
+  const { directory, source, table, file } = await openStore();
+  cpSync(join(directory, 'db'), join(directory, 'copy'));
+  renameSync(join(directory, 'copy'), join(directory, 'db'));
+  expect([file.isReplaced(), await source.openRows(table)]).toEqual([false, undefined]);
 });
 
 test("does not open the store of another directory that has taken its directory's place", async () => {

@@ -1,5 +1,5 @@
 /** Gives a direct reader the rows of a store that another thread or process is writing, and the memory of its key table. */
-import { closeSync, fstatSync, statSync } from 'node:fs';
+import { closeSync, fstatSync } from 'node:fs';
 import { platform } from 'node:os';
 import { join } from 'node:path';
 import { buckets, openForReads, type ReadAt, RowFinder, readerOf } from '@quorate/backend';
@@ -26,11 +26,14 @@ export function tableSource(directory?: PinnedDirectory, socket?: SocketPath): T
     async openRows(table) {
       // On Windows, a file that is open cannot be replaced.
       if (directory === undefined || platform() === 'win32') return undefined;
-      // Another directory at the same path may have other values at the same revisions.
+      // The table's memory may be unmapped after an await.
+      const { inode } = table;
       const descriptor = attempt(() => directory.useSync((root) => openForReads(join(root, storeName))));
       if (descriptor === undefined) return undefined;
       const read = await cachedReaderOf(descriptor).catch(() => readerOf(descriptor));
-      const file = attempt(() => new StoreFile(join(directory.path, storeName), descriptor, read, checksum, table));
+      const file = attempt(() =>
+        fstatSync(descriptor).ino === inode ? new StoreFile(inode, descriptor, read, checksum, table) : undefined,
+      );
       if (file === undefined) closeSync(descriptor);
       return file;
     },
@@ -40,11 +43,11 @@ export function tableSource(directory?: PinnedDirectory, socket?: SocketPath): T
 
 /** It pins no commit, so any page may be reused while it is read. Errors are left for the member to report. */
 class StoreFile implements RowFile {
-  readonly #path: string;
+  readonly #inode: number;
   readonly #descriptor: number;
   readonly #finder: RowFinder;
   readonly #reader: RowReader;
-  readonly #table: Pick<KeyTable, 'revision'>;
+  readonly #table: Pick<KeyTable, 'revision' | 'inode'>;
   readonly #storedKey = Buffer.alloc(1 + rowKey(0, 0, false).length, buckets.key.id);
   readonly #rowKey = this.#storedKey.subarray(1);
   /** Rows are read into consecutive parts of this buffer, so a hot one is still there and needs no system call. */
@@ -56,13 +59,13 @@ class StoreFile implements RowFile {
   #checkedRevision = Number.NaN;
 
   constructor(
-    path: string,
+    inode: number,
     descriptor: number,
     read: ReadAt,
     checksum: Checksum,
-    table: Pick<KeyTable, 'revision' | 'rowBufferBytes'>,
+    table: Pick<KeyTable, 'revision' | 'rowBufferBytes' | 'inode'>,
   ) {
-    this.#path = path;
+    this.#inode = inode;
     this.#descriptor = descriptor;
     this.#finder = new RowFinder(read, cachedPages.branches, cachedPages.leaves);
     this.#reader = new RowReader(checksum);
@@ -81,8 +84,7 @@ class StoreFile implements RowFile {
   }
 
   isReplaced(): boolean {
-    const bigint = true;
-    return attempt(() => statSync(this.#path, { bigint }).ino !== fstatSync(this.#descriptor, { bigint }).ino) ?? true;
+    return this.#table.inode !== this.#inode;
   }
 
   close(): void {

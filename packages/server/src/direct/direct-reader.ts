@@ -15,7 +15,7 @@ import type { TableGrant, TableRenewal } from './table-publisher.ts';
 /** What a reader needs of its host. Failures must be results of undefined. */
 export interface TableSource {
   readonly checksum: Checksum;
-  openRows(table: Pick<KeyTable, 'revision' | 'rowBufferBytes'>): Promise<RowFile | undefined>;
+  openRows(table: Pick<KeyTable, 'revision' | 'rowBufferBytes' | 'inode'>): Promise<RowFile | undefined>;
   /** Asks for the memory at `address`, and receives it once `renew` has made the member send it. */
   map(address: string, renew: () => Promise<unknown>): Promise<MappedTable | undefined>;
 }
@@ -32,7 +32,7 @@ export interface MappedTable {
 export interface RowFile {
   /** Returns a verified row of up to `sizeBytesMax`, which is valid until the next read. */
   read(main: number, sub: number, sizeBytesMax: number): Buffer | undefined;
-  /** Whether another file has taken its place. */
+  /** Whether the member has switched to another file. */
   isReplaced(): boolean;
   close(): void;
 }

@@ -22,6 +22,7 @@ const Header = {
   compactRevision: 9,
   allMark: 10,
   isDropped: 11,
+  inode: 12,
 } as const;
 const firstMark = 16;
 /** A pending write keeps one in this many other keys from being read. It is a power of two. */
@@ -96,6 +97,15 @@ export class KeyTable {
   get revision(): number {
     fence();
     return this.isDropped ? Number.NaN : this.#doubles[Header.revision]!;
+  }
+
+  /** The inode number of the member's file, or 0. Another file can have other values at the same revisions. */
+  get inode(): number {
+    return this.#doubles[Header.inode]!;
+  }
+
+  set inode(inode: number) {
+    this.#doubles[Header.inode] = inode;
   }
 
   get messageCount(): number {

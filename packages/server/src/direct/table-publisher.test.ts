@@ -31,7 +31,7 @@ async function follower() {
   const publisher = new TablePublisher({
     runtime: { clock: new ManualClock(), meter: silentMeter, random: { below: () => 1 } },
     rawNode,
-    live: { appliedIndex: 0, current: { store } },
+    live: { appliedIndex: 0, current: { store, backend: {} } },
     lease,
     isLearner: () => false,
     onReads: () => {},

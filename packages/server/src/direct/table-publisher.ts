@@ -124,6 +124,7 @@ export class TablePublisher implements EntryEffects, ReadPublisher {
       this.#drop();
       return;
     }
+    table.inode = current.backend.inode ?? 0;
     const lease = next === undefined ? this.#lease() : undefined;
     if (lease === undefined) {
       table.clearLease();
