@@ -1,5 +1,5 @@
 /** Compares reads through the memory map with lmdb's, also on corrupt files. A read beyond a file kills the test process. */
-import { closeSync, fstatSync, openSync, readFileSync, renameSync, writeFileSync, writeSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, readFileSync, readSync, renameSync, writeFileSync, writeSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { buckets } from '../../buckets.ts';
 import { quietFactory } from '../../testing/quiet-factory.ts';
 import { ChangeSet } from '../../write-buffer.ts';
-import { type FileMap, loadFileMaps } from '../file-map.ts';
+import type { FileMap } from '../file-map.ts';
 import { LmdbEngine } from '../lmdb-backend.ts';
 import { loadLmdb } from '../load-lmdb.ts';
 import { PoolMonitor } from '../pool-monitor.ts';
@@ -201,10 +201,12 @@ describe.skipIf(process.platform === 'win32')('mapped rows', () => {
     root.writeUIntLE(far, nodeOffset(root, 0), 6);
     bytes.writeBigUInt64LE(BigInt(far), offset + 144);
     writeSync(descriptor, bytes, 0, bytes.length, 0);
-    const map = (await loadFileMaps()).map(descriptor, 2 * fstatSync(descriptor).size);
+    const map: FileMap = {
+      sizeBytes: () => fstatSync(descriptor).size,
+      copy: (target, position, length, at = 0) => void readSync(descriptor, target, at, length, position),
+    };
     const rows = new MappedRows(map, pageSize);
     const read = [0, 99, 0].map((i) => Buffer.from(rows.get(keyOf(i), i)!));
-    map.unmap();
     closeSync(descriptor);
     expect(read).toEqual([valueOfRow(0), valueOfRow(99, 20_000), valueOfRow(0)]);
   });
