@@ -32,7 +32,7 @@ export function memoryParts(state: StateMachine): StateParts {
     ...summaryParts(state),
     'the applied index': text([applyLoop.appliedIndex, applyLoop.appliedTerm, applyLoop.confState]),
     'the leases': text(leasesOf(state)),
-    'the write sessions': text(sessionsOf(state)),
+    ...sessionParts(state),
     'the users and roles': text([
       auth.userNames.map((name) => auth.users.get(name)),
       auth.roleNames.map((name) => auth.roles.get(name)),
@@ -74,23 +74,26 @@ function leasesOf({ backend, leases }: StateMachine): unknown[] {
   });
 }
 
-function sessionsOf({ backend, sessions }: StateMachine): unknown[] {
+/** Each result is a part of its own, which a member lacks once it has erased it: members do that at different indexes. */
+function sessionParts({ backend, sessions }: StateMachine): StateParts {
+  const results: Record<string, string> = {};
   const rows = backend.range(buckets.sessions, { from: '' }).filter(({ key }) => key.length === sessionKeyLength);
-  return rows.map(({ key, value }) => {
+  const described = rows.map(({ key, value }) => {
     const { secret, username } = SessionRecord.decode(value);
     const session = sessions.find(RequestId.create({ session: Number.parseInt(key, 16), secret }), username);
     if (session === undefined) return key;
     const slots = [...session.slots].sort(([a], [b]) => a - b);
     return [
       { ...session, slots: undefined },
-      slots.map(([, slot]) => ({
-        ...slot,
-        result: sessions.resultOf(slot).toString('latin1'),
-        outcome: undefined,
-        isDirty: undefined,
-      })),
+      slots.map(([, slot]) => {
+        const isErased = slot.isDropped && slot.resultBytes > 0;
+        if (!isErased) results[`the result in slot ${slot.key}`] = sessions.resultOf(slot).toString('latin1');
+        const isDropped = slot.isDropped && !isErased;
+        return { ...slot, isDropped, result: undefined, outcome: undefined, isDirty: undefined };
+      }),
     ];
   });
+  return { 'the write sessions': text(described), ...results };
 }
 
 function text(value: unknown): string {
