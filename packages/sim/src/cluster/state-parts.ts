@@ -52,7 +52,7 @@ export function indexParts({ store }: StateMachine): StateParts {
   };
 }
 
-/** Returns the rows of all buckets that are the same on every member. */
+/** Returns the rows of all buckets that are the same on every member. {@link sessionParts} has the sessions' values. */
 export function bucketParts({ backend }: StateMachine): StateParts {
   const replicated = allBuckets.filter((bucket) => bucket !== buckets.meta);
   return Object.fromEntries(
@@ -60,7 +60,7 @@ export function bucketParts({ backend }: StateMachine): StateParts {
       `the bucket ${bucket.name}`,
       backend
         .range(bucket, { from: '' })
-        .map(({ key, value }) => `${key}=${value.toString('latin1')}`)
+        .map(({ key, value }) => (bucket === buckets.sessions ? key : `${key}=${value.toString('latin1')}`))
         .join(),
     ]),
   );
