@@ -37,18 +37,23 @@ export class KvWorkload {
   /** Makes a random call. Rejects if there is no response. */
   async callAny(client: number): Promise<void> {
     if (this.#context.random.below(callsPerEndpoint) === 0) this.#endpointIndexes[client]! += 1;
-    await this.#call(client, this.#draw(`${client}.${this.#history.operations.length}`));
+    await this.#call(client, this.#draw(this.#nextValue(client)));
   }
 
   /** Makes a final write through the first endpoint that responds. */
   async callLast(): Promise<void> {
     for (const _ of this.#context.endpoints) {
-      const isDone = await this.#call(0, { kind: 'put', key: 'last', value: 'last' }).then(
+      const isDone = await this.#call(0, { kind: 'put', key: 'last', value: this.#nextValue(0) }).then(
         () => true,
         () => false,
       );
       if (isDone) return;
     }
+  }
+
+  /** Returns the value for the next call. An attempt that failed keeps its value, so a retry gets a new one. */
+  #nextValue(client: number): string {
+    return `${client}.${this.#history.operations.length}`;
   }
 
   async #call(client: number, call: Call): Promise<void> {
