@@ -1,2 +1,2 @@
 /** The version of all programs and packages. It must match the root package.json. */
-export const ownVersion = '0.18.0';
+export const ownVersion = '0.19.0';
