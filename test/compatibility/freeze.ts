@@ -22,7 +22,7 @@ os.hostname = () => 'frozen';
 syncBuiltinESMExports();
 const { Client, op, open, StandbyAdmin, StandbyGroup } = await import('quorate');
 const { Cache } = await import('quorate/cache');
-const { Collection } = await import('quorate/collection');
+const { Collection, each } = await import('quorate/collection');
 const express = await import('quorate/express-session');
 const fastify = await import('quorate/fastify-session');
 const { KeyvStore } = await import('quorate/keyv');
@@ -147,6 +147,7 @@ async function freezeRecipes(): Promise<Pick<Manifest, 'runs'>> {
   await writeQueues(db);
   await writeEntries(db);
   await writeCollection(db);
+  await writeArrayIndexes(db);
   const runs: number[] = [];
   const ticks = schedule(db, 'tick', { cron: '* * * * * *', missed: 'all' }, ({ dueAt }) => runs.push(+dueAt / 1_000));
   await until(async () => runs.length >= 2);
@@ -227,6 +228,14 @@ async function writeCollection(db: Quorate): Promise<void> {
   await users.put('di', { team: 'red', rank: true });
   await users.put('guest', { email: 'guest@example.com', team: 'blue' }, { ttl: 3_600 });
   await new Collection(db, 'users', { indexes: [['team', 'rank']] }).ready();
+}
+
+/** Writes a collection with a unique and a compound index on arrays. */
+async function writeArrayIndexes(db: Quorate): Promise<void> {
+  const posts = new Collection(db, 'posts', { unique: [each('slugs')], indexes: [[each('tags'), 'at']] });
+  await posts.put('first', { slugs: ['hello', 'hi'], tags: ['news', 'db', 'db'], at: 2 });
+  await posts.put('second', { slugs: ['again'], tags: ['db', 7, null], at: 1 });
+  await posts.put('empty', { slugs: [], tags: [], at: 3 });
 }
 
 /** Fills more than one WAL segment, and leaves overwritten, compacted, binary, large and leased keys. */

@@ -2,7 +2,7 @@
 import { promisify } from 'node:util';
 import { StandbyAdmin, StandbyGroup, standbyDefaults } from '@quorate/quorate';
 import { Cache } from '@quorate/recipes/cache';
-import { Collection } from '@quorate/recipes/collection';
+import { Collection, each, missing } from '@quorate/recipes/collection';
 import * as express from '@quorate/recipes/express-session';
 import * as fastify from '@quorate/recipes/fastify-session';
 import { KeyvStore } from '@quorate/recipes/keyv';
@@ -142,6 +142,28 @@ test.for(releasesSince('0.18.0'))(
     expect(await db.json.entry(schemaKey)).toEqual(schema);
   },
 );
+
+test.for(releasesSince('0.19.0'))('indexes on arrays of %s serve queries, and are maintained', async (version) => {
+  const db = await thaw(version).open('recipes');
+  const schema = await db.json.entry('collection/posts/schema');
+  const posts = new Collection(db, 'posts', { unique: [each('slugs')], indexes: [[each('tags'), 'at']] });
+  const tagged = async (tags: string | number | typeof missing): Promise<string[]> => [
+    ...(await posts.map({ tags }, { by: 'at' })).keys(),
+  ];
+  expect(await Promise.all([tagged('db'), tagged(7), tagged(missing)])).toEqual([
+    ['second', 'first'],
+    ['second'],
+    ['empty'],
+  ]);
+  expect((await posts.find({ slugs: 'hi' }))?.[0]).toBe('first');
+  expect(await posts.reindex()).toEqual({ added: 0, removed: 0 });
+
+  const undeclared = new Collection(db, 'posts');
+  await expect(undeclared.put('twin', { slugs: ['new', 'hi'] })).rejects.toMatchObject({ ids: ['first', 'twin'] });
+  await undeclared.update('first', (post) => ({ ...post, tags: ['news'] }));
+  expect(await Promise.all([tagged('db'), tagged('news')])).toEqual([['second'], ['first']]);
+  expect(await db.json.entry('collection/posts/schema')).toEqual(schema);
+});
 
 test.for(releasesSince('0.4.5'))('standby groups of %s keep their settings, members and state', async (version) => {
   const db = await thaw(version).open('recipes');
