@@ -36,23 +36,26 @@ test('starts with the reads and writes of the owner and of a second process, and
     sweepRow('text.put', 100_000, { owner: 50, second: 30 }),
   ];
   const [, , embedded, , , second, etcd] = formatHeadline({ sweep: step({ rows }) }).split('\n');
-  expect(embedded).toBe('| embedded | SQLite | 5.00× cached, 0.80× uncached | 0.50× with one caller, 7.00× with 100 |');
+  expect(embedded).toBe('| embedded | SQLite | 0.80× | 0.50× with one caller, 7.00× with 100 |');
   expect(second).toBe(
-    '| a second process of a shared directory | SQLite | 2.00× cached, 0.07× uncached | 0.30× with one caller, 4.00× with 100 |',
+    '| a second process of a shared directory | SQLite | 0.07× | 0.30× with one caller, 4.00× with 100 |',
   );
   expect(etcd).toContain('| etcd | not measured with 1,000 callers |');
 });
 
-test('shows short and long lists, in a small and a large store', () => {
+test('shows the lists of the large store, and the calls of a collection', () => {
   const rows = [
     sweepRow('map 10', 100_000, { owner: 90 }),
     sweepRow('map 10,000', 100_000, { owner: 80 }),
     sweepRow('map 10', 1_000_000, { owner: 50 }),
     sweepRow('map 10,000', 1_000_000, { owner: 30 }),
+    sweepRow('find by a unique field', 100_000, { owner: 60 }),
+    sweepRow('page of 20', 100_000, { owner: 40 }),
+    sweepRow('insert, 32 callers', 100_000, { owner: 300 }),
   ];
   const lines = formatHeadline({ sweep: step({ rows }) }).split('\n');
   expect(lines.slice(3, 5)).toEqual([
-    '| embedded, lists of 10 keys | SQLite | 0.90× cached, 0.50× uncached | – |',
-    '| embedded, lists of 10,000 keys | SQLite | 0.80× cached, 0.30× uncached | – |',
+    '| embedded, lists | SQLite | 0.50× for 10 keys, 0.30× for 10,000 keys | – |',
+    '| embedded, a collection | SQLite | 0.60× for `find`, 0.40× for a page of 20 | 3.00× with 32 callers |',
   ]);
 });

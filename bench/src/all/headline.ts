@@ -16,21 +16,22 @@ export function formatHeadline(figures: Figures): string {
   const keys = (title: string, setup: Setup): string[] => [
     title,
     'SQLite',
-    `${sqlite('text.get, 10,000 hot keys', smallKeyCount, setup)} cached, ${sqlite('text.get, any key', largeKeyCount, setup)} uncached`,
+    sqlite('text.get, any key', largeKeyCount, setup),
     `${sqlite('text.put', smallKeyCount, setup)} with one caller, ${sqlite('text.put, 100 callers', smallKeyCount, setup)} with 100`,
   ];
-  const lists = (size: string): string[] => [
-    `embedded, lists of ${size} keys`,
-    'SQLite',
-    `${sqlite(`map ${size}`, smallKeyCount, 'owner')} cached, ${sqlite(`map ${size}`, largeKeyCount, 'owner')} uncached`,
-    '–',
-  ];
+  const list = (size: string): string => `${sqlite(`map ${size}`, largeKeyCount, 'owner')} for ${size} keys`;
+  const records = (name: string): string => sqlite(name, smallKeyCount, 'owner');
   const table = markdownTable(
     ['setup', 'compared with', 'reads', 'writes'],
     [
       keys('embedded', 'owner'),
-      lists('10'),
-      lists('10,000'),
+      ['embedded, lists', 'SQLite', `${list('10')}, ${list('10,000')}`, '–'],
+      [
+        'embedded, a collection',
+        'SQLite',
+        `${records('find by a unique field')} for \`find\`, ${records('page of 20')} for a page of 20`,
+        `${records('insert, 32 callers')} with 32 callers`,
+      ],
       keys('a second process of a shared directory', 'second'),
       [
         'three servers',

@@ -16,7 +16,7 @@ import { formatQueueWorkers } from '../queue-workers/report.ts';
 import { formatReads } from '../reads/report.ts';
 import { formatRestarts } from '../restarts/report.ts';
 import { formatSteadyMemory } from '../steady-memory/report.ts';
-import { formatJsonCalls, formatTextCalls } from '../sweep/published.ts';
+import { formatCollectionCalls, formatJsonCalls, formatTextCalls } from '../sweep/published.ts';
 import { baselineOf, hasDrifted } from './drift.ts';
 import {
   checkOneOrigin,
@@ -42,6 +42,7 @@ const generators: Readonly<Record<string, Generator>> = {
   headline,
   'text-calls': tableOf('sweep', formatTextCalls),
   'json-calls': tableOf('sweep', formatJsonCalls),
+  'collection-calls': tableOf('sweep', formatCollectionCalls),
   callers: tableOf('callers', formatCallers),
   'queue-workers': tableOf('queue-workers', formatQueueWorkers),
   busy: tableOf('busy', ([row]) => formatBusy(row!)),

@@ -5,7 +5,7 @@ import type { Selection } from './plan.ts';
 import { rateRatio, type SweepRow } from './report.ts';
 import type { Setup } from './suite.ts';
 
-/** The size of the store for writes, cached gets and some of the lists. */
+/** The size of the store for writes, hot gets and some of the lists. */
 export const smallKeyCount = 100_000;
 /** With this many keys, hardly any get repeats a recent one. */
 export const largeKeyCount = 1_000_000;
@@ -13,26 +13,33 @@ export const largeKeyCount = 1_000_000;
 type Line = readonly [title: string, rowName: string, keyCount: number];
 
 const textLines: readonly Line[] = [
-  ['cached get, one caller', 'text.get, 10,000 hot keys', smallKeyCount],
-  ['cached get, 100 callers', 'text.get, 10,000 hot keys, 100 callers', smallKeyCount],
-  ['uncached get, one caller', 'text.get, any key', largeKeyCount],
-  ['uncached get, 100 callers', 'text.get, any key, 100 callers', largeKeyCount],
+  ['hot get, one caller', 'text.get, 10,000 hot keys', smallKeyCount],
+  ['hot get, 100 callers', 'text.get, 10,000 hot keys, 100 callers', smallKeyCount],
+  ['get, one caller', 'text.get, any key', largeKeyCount],
+  ['get, 100 callers', 'text.get, any key, 100 callers', largeKeyCount],
   ['put, one caller', 'text.put', smallKeyCount],
   ['put, 100 callers', 'text.put, 100 callers', smallKeyCount],
 ];
 
 const jsonLines: readonly Line[] = [
-  ['uncached `get`', 'get, any key', largeKeyCount],
-  ['uncached `getMany` of 100 keys', 'getMany 100', largeKeyCount],
-  ['cached `map` of 10 keys', 'map 10', smallKeyCount],
-  ['cached `map` of 10,000 keys', 'map 10,000', smallKeyCount],
-  ['uncached `map` of 10 keys', 'map 10', largeKeyCount],
-  ['uncached `map` of 10,000 keys', 'map 10,000', largeKeyCount],
+  ['`get`', 'get, any key', largeKeyCount],
+  ['`getMany` of 100 keys', 'getMany 100', largeKeyCount],
+  ['`map` of 10 keys, small store', 'map 10', smallKeyCount],
+  ['`map` of 10,000 keys, small store', 'map 10,000', smallKeyCount],
+  ['`map` of 10 keys, large store', 'map 10', largeKeyCount],
+  ['`map` of 10,000 keys, large store', 'map 10,000', largeKeyCount],
   ['`put` with `ttl`', 'put with ttl', smallKeyCount],
   ['`update`', 'update', smallKeyCount],
   ['`atomically` on two keys', 'atomically, two keys', smallKeyCount],
   ['`putAll` of 1,000 keys', 'putAll 1,000 existing keys', smallKeyCount],
 ];
+
+/** `keyCount` counts records here, each of which has three keys. */
+const collectionLines: readonly Line[] = [smallKeyCount, largeKeyCount].flatMap((records): Line[] => [
+  [`\`find\` by a unique field, ${count(records)} records`, 'find by a unique field', records],
+  [`page of 20, ${count(records)} records`, 'page of 20', records],
+  [`insert, 32 callers, ${count(records)} records`, 'insert, 32 callers', records],
+]);
 
 const columns = new Map<Setup, string>([
   ['owner', 'owner'],
@@ -43,15 +50,14 @@ const columns = new Map<Setup, string>([
   ['lmdb', 'plain lmdb'],
 ]);
 
-export const publishedSelections: readonly Selection[] = [smallKeyCount, largeKeyCount].map((keyCount) => ({
-  keyCount,
-  setups: [...columns.keys()],
-  includes: (title) =>
-    [...textLines, ...jsonLines].some(([, name, size]) => size === keyCount && title === `embedded: ${name}`),
-}));
+export const publishedSelections: readonly Selection[] = [
+  ...selectionsOf('embedded', [...textLines, ...jsonLines], [...columns.keys()]),
+  ...selectionsOf('collection', collectionLines, ['owner', 'second']),
+];
 
 export const formatTextCalls = (rows: readonly SweepRow[]): string => formatLines(textLines, rows);
 export const formatJsonCalls = (rows: readonly SweepRow[]): string => formatLines(jsonLines, rows);
+export const formatCollectionCalls = (rows: readonly SweepRow[]): string => formatLines(collectionLines, rows);
 
 /** Returns undefined if the row was not measured in that setup. */
 export function ratioToSqlite(
@@ -62,6 +68,14 @@ export function ratioToSqlite(
 ): number | undefined {
   const results = resultsOf(rows, name, keyCount);
   return results[setup] && rateRatio(results[setup], results.sqlite!);
+}
+
+function selectionsOf(suite: string, lines: readonly Line[], setups: readonly Setup[]): Selection[] {
+  return [smallKeyCount, largeKeyCount].map((keyCount) => ({
+    keyCount,
+    setups,
+    includes: (title) => lines.some(([, name, size]) => size === keyCount && title === `${suite}: ${name}`),
+  }));
 }
 
 /** Formats the median rates, each with its ratio to SQLite. */
@@ -80,6 +94,7 @@ function formatLines(lines: readonly Line[], rows: readonly SweepRow[]): string 
   return markdownTable(['call', ...shown.map(([, title]) => title)], cells);
 }
 
+/** The published rows of both suites have distinct names. */
 function resultsOf(rows: readonly SweepRow[], name: string, keyCount: number): SweepRow['results'] {
-  return rows.find((row) => row.suite === 'embedded' && row.name === name && row.keyCount === keyCount)?.results ?? {};
+  return rows.find((row) => row.name === name && row.keyCount === keyCount)?.results ?? {};
 }
