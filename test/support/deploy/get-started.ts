@@ -25,7 +25,7 @@ export const readme: string = readFileSync(join(root, 'README.md'), 'utf8');
 const getStarted = /^## Get started\n([\s\S]*?)^## /m.exec(readme)![1]!;
 
 /** The shell commands and the programs in that section. */
-const [, installLines, talk, serve] = blocks('sh') as [string, string, string, string];
+const [installLines, , talk, serve] = blocks('sh') as [string, string, string, string];
 const [firstProgram, jobProgram] = blocks('js') as [string, string];
 
 /** The commands that pack a checkout and install it in `../my-app`. */
