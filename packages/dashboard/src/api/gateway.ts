@@ -16,7 +16,8 @@ const loginErrors: ReadonlyMap<string, string> = new Map([
 
 const timedOut = 'the cluster did not respond in time';
 
-const otherErrors: ReadonlyMap<string, string> = new Map([
+/** Errors that a request also gets if an earlier copy of it has succeeded. */
+const repeatErrors: ReadonlyMap<string, string> = new Map([
   ['user name already exists', 'a user with this name already exists'],
   ['user name not found', 'the user does not exist'],
   ['role name already exists', 'a role with this name already exists'],
@@ -27,10 +28,13 @@ const otherErrors: ReadonlyMap<string, string> = new Map([
   ['member not found', 'the cluster has no such member'],
   ['member ID already exist', 'the cluster already has this member'],
   ['Peer URLs already exists', 'a member already has this peer URL'],
-  ['too many learner members in cluster', 'the cluster has as many learners as it allows; promote or remove one'],
   ['can only promote a learner member', 'the member already votes'],
   ['not leader', 'this member is not the leader'],
   ['mvcc: required revision has been compacted', 'the history at that revision has been compacted'],
+]);
+
+const otherErrors: ReadonlyMap<string, string> = new Map([
+  ['too many learner members in cluster', 'the cluster has as many learners as it allows; promote or remove one'],
   ['mvcc: required revision is a future revision', 'this member has not reached that revision'],
   ['mvcc: database space exceeded', 'the store is full; the Cluster view shows how to free space'],
   ['request is too large', 'the request is larger than --max-request-bytes allows'],
@@ -152,12 +156,17 @@ export function isDenied(error: unknown): boolean {
   return error instanceof GatewayError && error.code === permissionDenied;
 }
 
+/** Checks whether the success of an earlier copy of the request would explain an error. */
+export function isRepeatError(error: unknown): boolean {
+  return error instanceof GatewayError && repeatErrors.has(error.reason);
+}
+
 /**
  * Returns a clause that explains a member's error to the user. The gateway identifies an error only by
  * etcd's message, here without `etcdserver: `. A message that needs no explanation stays as it is.
  */
 function explanationOf(reason: string): string {
-  return loginErrors.get(reason) ?? otherErrors.get(reason) ?? reason;
+  return loginErrors.get(reason) ?? repeatErrors.get(reason) ?? otherErrors.get(reason) ?? reason;
 }
 
 async function send(

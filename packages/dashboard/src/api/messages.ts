@@ -31,6 +31,7 @@ export interface TxnResponse {
   readonly succeeded?: boolean;
   readonly responses?: readonly {
     readonly response_range?: RangeResponse;
+    readonly response_txn?: { readonly succeeded?: boolean };
     readonly response_delete_range?: { readonly deleted?: string };
   }[];
 }

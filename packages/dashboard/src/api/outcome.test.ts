@@ -36,7 +36,7 @@ function failure(action: Promise<unknown>, previous?: Failure): Promise<Failure>
 }
 
 function conflictWith(value: string | undefined): Respond {
-  const kvs = value === undefined ? [] : [{ key: btoa('k'), value: btoa(value) }];
+  const kvs = value === undefined ? [] : [{ key: btoa('k'), value: btoa(value), mod_revision: '4' }];
   return () => Response.json({ header, responses: [{ response_range: { kvs } }] });
 }
 
@@ -74,12 +74,9 @@ test.each<[string, Respond]>([
   ],
   ['the key was modified by another client', conflictWith('other')],
   ['the key was deleted by another client', conflictWith(undefined)],
-])('allows for an earlier copy of a request that is rejected with "%s"', async (reason, respond) => {
+])('mentions no resend for "%s", which an earlier copy does not explain', async (reason, respond) => {
   serve(respond);
-  expect(await failure(writeKey('k', 'v', 3))).toEqual({
-    isRejected: false,
-    text: `Rejected: ${reason}. If the browser or a proxy resent the request, its first copy may have been applied.`,
-  });
+  expect(await failure(writeKey('k', 'v', 3))).toEqual({ isRejected: true, text: `Rejected: ${reason}.` });
 });
 
 test('does not deny a change that may have conflicted with itself', async () => {

@@ -1,8 +1,9 @@
 /**
  * Decides what a failed action may tell the user. An action certainly changed nothing only if it sent
  * no change. A member's rejection speaks for just one copy of a request, and any other error for none.
+ * A page cannot observe a resend, so it mentions one only if the first copy would explain the rejection.
  */
-import { GatewayError } from './gateway.ts';
+import { GatewayError, isRepeatError } from './gateway.ts';
 
 /** The error of an action that sent no change, such as one with invalid input. */
 export class RejectedError extends Error {}
@@ -10,11 +11,14 @@ export class RejectedError extends Error {}
 /** The error of a change that was sent, but whose condition did not hold. */
 export class ConflictError extends Error {}
 
+/** A conflict that an earlier copy of the request does not explain. */
+export class ForeignConflictError extends ConflictError {}
+
 /** The error of an action whose result is already in place, possibly because of an earlier copy of its request. */
 export class AlreadyDoneError extends Error {}
 
 export interface Failure {
-  /** True if no attempt so far has changed anything, or can still do so. */
+  /** True if nothing suggests that an attempt so far has changed anything, or can still do so. */
   readonly isRejected: boolean;
   /** Complete sentences for the user. */
   readonly text: string;
@@ -47,14 +51,14 @@ const unhealthyText = 'unhealthy cluster';
 
 const advice = 'Check before you try again.';
 /** Browsers and proxies resend a request whose connection broke, without telling the page. */
-const resendNote = 'If the browser or a proxy resent the request, its first copy may have been applied.';
+const resendNote = ' If the browser or a proxy resent the request, its first copy may have been applied.';
 
 export function failureOf(error: unknown, { label, previous }: FailureContext): Failure {
   const reason = messageOf(error);
   if (error instanceof AlreadyDoneError) return { isRejected: false, text: `Nothing left to do: ${reason}.` };
   if (error instanceof IncompleteError) {
     const rest = isRejection(error.cause)
-      ? `The rest was rejected. ${resendNote}`
+      ? `The rest was rejected.${mayBeResent(error.cause) ? resendNote : ''}`
       : `More changes may have been applied, or may still be. ${advice}`;
     return { isRejected: false, text: `Incomplete: ${reason}. ${rest}` };
   }
@@ -65,8 +69,8 @@ export function failureOf(error: unknown, { label, previous }: FailureContext): 
   if (previous?.isRejected === false) {
     return { isRejected: false, text: `Rejected: ${reason}. An earlier attempt may have been applied. ${advice}` };
   }
-  if (!(error instanceof RejectedError)) return { isRejected: false, text: `Rejected: ${reason}. ${resendNote}` };
-  return { isRejected: true, text: `${label}: ${reason}.` };
+  if (mayBeResent(error)) return { isRejected: false, text: `Rejected: ${reason}.${resendNote}` };
+  return { isRejected: true, text: `${error instanceof RejectedError ? label : 'Rejected'}: ${reason}.` };
 }
 
 /** Awaits a step that comes before any change, so that even its timeout is a rejection. */
@@ -92,6 +96,10 @@ class IncompleteError extends Error {}
 function isRejection(error: unknown): boolean {
   if (error instanceof RejectedError || error instanceof ConflictError) return true;
   return error instanceof GatewayError && (rejectionCodes.has(error.code) || error.reason === unhealthyText);
+}
+
+function mayBeResent(error: unknown): boolean {
+  return error instanceof ConflictError ? !(error instanceof ForeignConflictError) : isRepeatError(error);
 }
 
 function messageOf(error: unknown): string {

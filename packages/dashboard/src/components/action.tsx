@@ -11,6 +11,7 @@ import { FailureAlert, useAttempts } from './failure.tsx';
 import { useSession } from './hooks.ts';
 import { Kept, useKept } from './kept.ts';
 import { Code } from './text.tsx';
+import { TextArea } from './text-area.tsx';
 
 export interface Field {
   readonly name: string;
@@ -188,7 +189,7 @@ function FieldInput({ field, value, onValue }: FieldProps): VNode {
           ))}
         </select>
       ) : kind === 'lines' ? (
-        <textarea {...common} rows={8} spellcheck={false} />
+        <TextArea {...common} rows={8} onValue={onValue} />
       ) : kind === 'password' ? (
         <input {...common} type="password" autocomplete="new-password" />
       ) : (

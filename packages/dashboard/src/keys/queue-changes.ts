@@ -1,14 +1,36 @@
 /** Pauses queues, and cancels, retries or removes jobs, with the same transactions as the recipes. */
-import { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '@quorate/recipes/browser';
+import {
+  cancelJobTxn,
+  type PlainTxn,
+  removeDeadTxn,
+  removeJobTxn,
+  retryDeadTxn,
+  type WorkerRecord,
+} from '@quorate/recipes/browser';
 import { call, GatewayError, rangeReader } from '../api/gateway.ts';
 import { numberOf, type TxnResponse } from '../api/messages.ts';
-import { AlreadyDoneError, beforeAnyChange, ConflictError, errorOfSteps } from '../api/outcome.ts';
+import {
+  AlreadyDoneError,
+  beforeAnyChange,
+  ConflictError,
+  errorOfSteps,
+  ForeignConflictError,
+} from '../api/outcome.ts';
 import { fromBase64, fromText, toBase64 } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
-import { type JobRecord, jobPageSize, type ListedJob, type QueueLocation, recordOf } from './queues.ts';
+import {
+  type JobRecord,
+  jobPageSize,
+  type ListedJob,
+  type ListedState,
+  type QueueLocation,
+  recordOf,
+} from './queues.ts';
 
 /** The gRPC statuses of a put whose lease has expired, and of a put into a full store. */
 const rejectedPutCodes = [5, 8];
+/** The number of waiting jobs that one request removes. It is within etcd's default limit of 128 operations. */
+const removalBatchSize = 100;
 
 /** Rejects if the queue has no keys, because the marker alone would create it. */
 export async function pauseQueue(queue: QueueLocation): Promise<void> {
@@ -16,12 +38,12 @@ export async function pauseQueue(queue: QueueLocation): Promise<void> {
     compare: [{ ...queue.under(queue.keys.prefix), target: 'VERSION', version: 0 }],
     failure: [{ request_put: { key: queue.encode(queue.keys.paused) } }],
   });
-  if (isEmpty) throw new ConflictError('the queue does not exist');
+  if (isEmpty) throw new ForeignConflictError('the queue does not exist');
 }
 
 export async function resumeQueue(queue: QueueLocation): Promise<void> {
-  if ((await deleteRange({ key: queue.encode(queue.keys.paused) })) === 0)
-    throw new AlreadyDoneError('the queue is not paused');
+  const { deleted } = await call<{ deleted?: string }>('kv/deleterange', { key: queue.encode(queue.keys.paused) });
+  if (numberOf(deleted) === 0) throw new AlreadyDoneError('the queue is not paused');
 }
 
 /** Deletes a waiting or active job, and aborts its handler's signal. Rejects if its state has changed. */
@@ -86,15 +108,53 @@ export async function retryDeadJobs(
   }
 }
 
-/** Deletes all dead jobs, and returns their number. */
-export async function removeDeadJobs(queue: QueueLocation): Promise<number> {
-  const deleted = await deleteRange(queue.range('dead'));
-  if (deleted === 0) throw new AlreadyDoneError('there are no dead jobs');
-  return deleted;
+export type RemovableState = Exclude<ListedState, 'active'>;
+
+/** Deletes all jobs in a state, and returns their number. It sends no put, so it works in a full store. */
+export async function removeJobs(
+  queue: QueueLocation,
+  state: RemovableState,
+  onProgress: (removed: number) => void,
+): Promise<number> {
+  const isWaiting = state === 'ready' || state === 'delayed';
+  const removed = await (isWaiting ? removeWaitingJobs(queue, state, onProgress) : removeFinishedJobs(queue, state));
+  if (removed === 0) throw new AlreadyDoneError(`there are no ${state} jobs`);
+  return removed;
 }
 
-async function deleteRange(range: object): Promise<number> {
-  return numberOf((await call<{ readonly deleted?: string }>('kv/deleterange', range)).deleted);
+/** Skips the jobs that a worker claims concurrently. */
+async function removeWaitingJobs(
+  queue: QueueLocation,
+  state: RemovableState,
+  onProgress: (removed: number) => void,
+): Promise<number> {
+  let removed = 0;
+  const fail = (error: unknown): never => {
+    throw errorOfSteps([error], removed === 0 ? undefined : `removed ${counted(removed, 'job')}`);
+  };
+  // `left` never grows, so that producers cannot keep this loop running.
+  for (let range = queue.range(state), left = Number.POSITIVE_INFINITY; left > 0; ) {
+    const page = rangeReader()({ ...range, limit: removalBatchSize, keys_only: true });
+    const { kvs = [], count } = await beforeAnyChange(page).catch(fail);
+    if (kvs.length === 0) break;
+    const success = kvs.flatMap((kv) => {
+      const entry = { key: queue.relative(kv), modRevision: numberOf(kv.mod_revision) };
+      const id = queue.keys.parseIndex(entry.key)?.id;
+      return id === undefined ? [] : [{ request_txn: requestOf(queue, removeJobTxn(queue.keys, id, entry)) }];
+    });
+    const { responses = [] } = await call<TxnResponse>('kv/txn', { success }).catch(fail);
+    removed += responses.filter(({ response_txn }) => response_txn?.succeeded).length;
+    onProgress(removed);
+    left = Math.min(left, numberOf(count)) - kvs.length;
+    range = { ...range, key: toBase64(`${fromBase64(kvs.at(-1)!.key)}\0`) };
+  }
+  return removed;
+}
+
+async function removeFinishedJobs(queue: QueueLocation, state: RemovableState): Promise<number> {
+  const ranges = [queue.range(state), ...(state === 'completed' ? [queue.under(queue.keys.lastCompleted(''))] : [])];
+  const success = ranges.map((range) => ({ request_delete_range: range }));
+  return numberOf((await call<TxnResponse>('kv/txn', { success })).responses?.[0]?.response_delete_range?.deleted);
 }
 
 async function readWorker(queue: QueueLocation, name: string): Promise<WorkerRecord | undefined> {
@@ -103,8 +163,12 @@ async function readWorker(queue: QueueLocation, name: string): Promise<WorkerRec
 }
 
 /** Resolves with false if a key has changed. */
-export async function commit(queue: QueueLocation, { unchanged, deletes, puts }: PlainTxn): Promise<boolean> {
-  const { succeeded = false } = await call<TxnResponse>('kv/txn', {
+export async function commit(queue: QueueLocation, txn: PlainTxn): Promise<boolean> {
+  return (await call<TxnResponse>('kv/txn', requestOf(queue, txn))).succeeded === true;
+}
+
+function requestOf(queue: QueueLocation, { unchanged, deletes, puts }: PlainTxn): object {
+  return {
     compare: unchanged.map(({ key, modRevision }) => ({
       key: queue.encode(key),
       target: 'MOD',
@@ -116,6 +180,5 @@ export async function commit(queue: QueueLocation, { unchanged, deletes, puts }:
         request_put: { key: queue.encode(key), value: toBase64(fromText(value)), lease },
       })),
     ],
-  });
-  return succeeded;
+  };
 }

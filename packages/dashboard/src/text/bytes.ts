@@ -9,10 +9,10 @@ export const fromBase64 = (text = ''): ByteString => atob(text);
 export const toBase64 = (bytes: ByteString): string => btoa(bytes);
 
 export function fromText(text: string): ByteString {
-  return ofArray(new TextEncoder().encode(text));
+  return fromArray(new TextEncoder().encode(text));
 }
 
-function ofArray(array: Uint8Array): ByteString {
+export function fromArray(array: Uint8Array): ByteString {
   const pieces: string[] = [];
   // JavaScript engines limit the number of arguments in a call.
   for (let at = 0; at < array.length; at += 8_192) pieces.push(String.fromCharCode(...array.subarray(at, at + 8_192)));

@@ -1,6 +1,6 @@
 /** The detail pane of a key: its value, its history, and the edit and delete actions. */
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
 import { useLiveRequest } from '../components/hooks.ts';
@@ -18,6 +18,7 @@ import { KeyHistory, RestoreButton } from './key-history.tsx';
 import { revisionOf, stateText } from './key-url.ts';
 import { Value } from './value.tsx';
 import { drafts, ValueEditor } from './value-editor.tsx';
+import { OwnerNote, useWriteAccess } from './write-access.tsx';
 
 interface DetailProps {
   readonly name: ByteString;
@@ -34,18 +35,26 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
   const now = useLiveRequest((signal) => readState(name, revisionOf(at), signal), [editCount]);
   const hasDraft = useKept(drafts).has(name) && isNow;
   const [part, show] = useState<'value' | 'history' | 'edit'>(hasDraft ? 'edit' : 'value');
-  const endEdit = (): void => {
+  const { isOffered, owner } = useWriteAccess({ path: name, isPrefix: false });
+  const heading = useRef<HTMLHeadingElement>(null);
+  useLayoutEffect(() => {
+    // The editor and the search form keep the focus.
+    if (!document.activeElement?.matches('textarea, input, select')) heading.current?.focus();
+  }, []);
+  const endEdit = (next: 'value' | 'history'): void => {
     setEditCount(editCount + 1);
-    show('value');
+    show(next);
+    heading.current?.focus();
   };
   return (
     <section class="detail" aria-label="Selected key">
       <a class="back" href={back}>
         ← Back to keys
       </a>
-      <h2>
+      <h2 ref={heading} tabIndex={-1}>
         <Key bytes={name} max={2_000} />
       </h2>
+      <OwnerNote owner={owner} />
       <Loaded of={now}>
         {({ found, latest }) => (
           <>
@@ -55,15 +64,17 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
                   {one === 'value' ? 'Value' : 'History'}
                 </button>
               ))}
-              {isNow && (found !== undefined || hasDraft || part === 'edit') && (
+              {isNow && ((isOffered && found !== undefined) || hasDraft || part === 'edit') && (
                 <button type="button" aria-pressed={part === 'edit'} onClick={() => show('edit')}>
                   {hasDraft ? 'Edit (draft)' : 'Edit'}
                 </button>
               )}
-              {isNow && found !== undefined && <ActionButton action={deletion(found)} onDone={() => show('history')} />}
-              {!isNow && found !== undefined && <RestoreButton version={found} current={latest} />}
+              {isNow && isOffered && found !== undefined && (
+                <ActionButton action={deletion(found)} onDone={() => endEdit('history')} />
+              )}
+              {!isNow && isOffered && found !== undefined && <RestoreButton version={found} current={latest} />}
             </div>
-            {part === 'history' && <KeyHistory name={name} />}
+            {part === 'history' && <KeyHistory name={name} canRestore={isOffered} />}
             {part === 'value' && !isNow && <p class="past">As of {stateText(at)}:</p>}
             {part === 'value' &&
               (found === undefined ? (
@@ -75,7 +86,12 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
         )}
       </Loaded>
       {part === 'edit' && (
-        <ValueEditor name={name} stored={now.value?.found} isLoaded={now.value !== undefined} onDone={endEdit} />
+        <ValueEditor
+          name={name}
+          stored={now.value?.found}
+          isLoaded={now.value !== undefined}
+          onDone={() => endEdit('value')}
+        />
       )}
     </section>
   );

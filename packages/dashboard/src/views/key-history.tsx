@@ -13,7 +13,12 @@ import { count, counted, size } from '../text/format.ts';
 import { Value } from './value.tsx';
 import { ValueDiff } from './value-diff.tsx';
 
-export function KeyHistory({ name }: { readonly name: ByteString }): VNode {
+interface HistoryProps {
+  readonly name: ByteString;
+  readonly canRestore: boolean;
+}
+
+export function KeyHistory({ name, canRestore }: HistoryProps): VNode {
   const { latest } = useLive();
   const compacted = Math.max(0, latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0);
   const known = useRef<History | undefined>(undefined);
@@ -32,7 +37,7 @@ export function KeyHistory({ name }: { readonly name: ByteString }): VNode {
   return (
     <Loaded of={history}>
       {(newest) => {
-        const common = { current: newest.changes[0]?.version, onOlder: setUpTo };
+        const common = { current: newest.changes[0]?.version, canRestore, onOlder: setUpTo };
         if (upTo === undefined) return <Changes history={newest} {...common} />;
         return (
           <>
@@ -66,24 +71,25 @@ export function RestoreButton({ version, current, isSmall = false }: RestoreProp
 
 const shownFirst = 20;
 
-interface ChangesProps extends Pick<RestoreProps, 'current'> {
+interface ChangesProps extends Pick<RestoreProps, 'current'>, Pick<HistoryProps, 'canRestore'> {
   readonly history: History;
   readonly onOlder: (upTo: number) => void;
 }
 
-function Changes({ history, current, onOlder }: ChangesProps): VNode {
+function Changes({ history, onOlder, ...common }: ChangesProps): VNode {
   const { changes, compacted, isTruncated } = history;
   const [shown, setShown] = useState(shownFirst);
+  const steps = stepsOf(changes);
   return (
     <>
       {changes.length === 0 && <p class="empty">This key has no history.</p>}
       <ol class="history">
-        {changes.slice(0, shown).map((change, i) => (
-          <Entry key={change.revision} change={change} before={changes[i + 1]} current={current} />
+        {steps.slice(0, shown).map((step) => (
+          <Entry key={step.change.revision} {...step} {...common} />
         ))}
       </ol>
       <div class="actions">
-        {shown < changes.length && (
+        {shown < steps.length && (
           <button type="button" onClick={() => setShown(shown + shownFirst)}>
             Show more ({counted(changes.length, 'version')} {isTruncated ? 'on this page' : 'in total'})
           </button>
@@ -100,23 +106,38 @@ function Changes({ history, current, onOlder }: ChangesProps): VNode {
   );
 }
 
-interface EntryProps extends Pick<RestoreProps, 'current'> {
+interface Step {
   readonly change: Change;
   readonly before: Change | undefined;
+  /** The number of consecutive writes, up to this one, that kept the value. */
+  rewrites: number;
 }
 
-function Entry({ change: { revision, version }, before, current }: EntryProps): VNode {
+/** Merges each run of writes that kept the value into its latest one. */
+function stepsOf(changes: readonly Change[]): Step[] {
+  const steps: Step[] = [];
+  for (const [i, change] of changes.entries()) {
+    const [before, later] = [changes[i + 1], steps.at(-1)];
+    const isSame = change.version !== undefined && change.version.value === before?.version?.value;
+    if (isSame && later !== undefined && later.rewrites > 0) later.rewrites++;
+    else steps.push({ change, before, rewrites: isSame ? 1 : 0 });
+  }
+  return steps;
+}
+
+type EntryProps = Step & Pick<ChangesProps, 'current' | 'canRestore'>;
+
+function Entry({ change: { revision, version }, before, rewrites, current, canRestore }: EntryProps): VNode {
   const [isWhole, setWhole] = useState(false);
   const old = before?.version;
-  const isSame = version !== undefined && version.value === old?.value;
   return (
     <li>
       <h3>
-        {titleOf(version, old)} at revision {count(revision)}
+        {titleOf(version, old, rewrites)} at revision {count(revision)}
         {revision === current?.revision && ' (current)'}
         <RevisionTime revision={revision} />
       </h3>
-      {version !== undefined && !isSame && (
+      {version !== undefined && rewrites === 0 && (
         <>
           {old === undefined || isWhole ? (
             <Value bytes={version.value} />
@@ -129,7 +150,7 @@ function Entry({ change: { revision, version }, before, current }: EntryProps): 
                 Full value ({size(version.value.length)})
               </button>
             )}
-            <RestoreButton version={version} current={current} isSmall />
+            {canRestore && <RestoreButton version={version} current={current} isSmall />}
           </div>
         </>
       )}
@@ -137,10 +158,11 @@ function Entry({ change: { revision, version }, before, current }: EntryProps): 
   );
 }
 
-function titleOf(version: Version | undefined, old: Version | undefined): string {
+function titleOf(version: Version | undefined, old: Version | undefined, rewrites: number): string {
   if (version === undefined) return 'Deleted';
   if (version.number === 1) return 'Created';
-  if (version.value === old?.value) return 'Rewritten with the same value';
+  if (rewrites > 1) return `Rewritten ${count(rewrites)} times with the same value, last`;
+  if (rewrites === 1) return 'Rewritten with the same value';
   return old === undefined ? 'Written' : 'Modified';
 }
 

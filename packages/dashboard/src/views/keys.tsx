@@ -18,6 +18,7 @@ import { KeySearch } from './key-search.tsx';
 import { filterOf, type KeyFilter, keysUrl, keyUrl, revisionOf } from './key-url.ts';
 import { ownRanges } from './permissions.ts';
 import { drafts } from './value-editor.tsx';
+import { OwnerNote, useWriteAccess } from './write-access.tsx';
 
 const pageSize = 200;
 
@@ -49,14 +50,16 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
     [],
   );
   const total = useLiveRequest((signal) => countPrefix(prefix, revision, signal), []);
+  const { isPermitted, isOffered, owner } = useWriteAccess({ path: prefix, isPrefix: true });
   if (isDenied(first.error)) return <Allowed separator={separator} />;
   return (
     <section class="listing" aria-label="Keys">
       <Path {...{ prefix, separator, at }} />
       <p class="summary">
         <span role="status">{total.value !== undefined && counted(total.value, 'key')}</span>
-        <span class="actions">{at === '' && <ActionButton action={creation(prefix)} isSmall />}</span>
+        <span class="actions">{at === '' && isPermitted && <ActionButton action={creation(prefix)} isSmall />}</span>
       </p>
+      <OwnerNote owner={owner} />
       <Loaded of={first}>
         {({ list, next }) => {
           const base = baseOf(prefix, separator);
@@ -88,7 +91,7 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
           );
         }}
       </Loaded>
-      {at === '' && prefix !== '' && (total.value ?? 0) > 0 && (
+      {at === '' && isOffered && prefix !== '' && (total.value ?? 0) > 0 && (
         <p class="spaced">
           <ActionButton
             action={deletion(prefix, total.value ?? 0)}

@@ -1,5 +1,6 @@
-/** Determines the key ranges that a user can read from the user's roles. */
+/** Determines the key ranges that a user can read or write from the user's roles. */
 import { call } from '../api/gateway.ts';
+import type { Target } from '../keys/owners.ts';
 import { type ByteString, fromBase64, fromText, prefixEnd } from '../text/bytes.ts';
 import { commandLine } from '../text/shell.ts';
 
@@ -33,10 +34,29 @@ export function revokeCommand(role: string, permission: Permission): string {
   return commandLine(command, fromText(role), key, ...(end === '' ? [] : [end]));
 }
 
+/** Returns the ranges that the user can read. */
 export async function ownRanges(user: string): Promise<readonly KeyRange[]> {
-  const { roles = [] } = await call<{ roles?: readonly string[] }>('auth/user/get', { name: user });
+  return grantedRanges(await rolesOf(user), 'READ');
+}
+
+/** Checks whether the user can write a key, or any key with a prefix. */
+export async function mayWrite(user: string, { path, isPrefix }: Target): Promise<boolean> {
+  const roles = await rolesOf(user);
+  if (roles.includes('root')) return true;
+  return (await grantedRanges(roles, 'WRITE')).some(
+    ({ key, end }) => (isPrefix ? key.startsWith(path) : key === path) || (key <= path && (end === '\0' || path < end)),
+  );
+}
+
+async function rolesOf(user: string): Promise<readonly string[]> {
+  return (await call<{ roles?: readonly string[] }>('auth/user/get', { name: user })).roles ?? [];
+}
+
+async function grantedRanges(roles: readonly string[], access: 'READ' | 'WRITE'): Promise<readonly KeyRange[]> {
   const responses = await Promise.all(
     roles.map((role) => call<{ perm?: readonly Permission[] }>('auth/role/get', { role })),
   );
-  return responses.flatMap(({ perm = [] }) => perm.filter(({ permType }) => permType !== 'WRITE').map(rangeOf));
+  return responses.flatMap(({ perm = [] }) =>
+    perm.filter(({ permType = 'READ' }) => permType.includes(access)).map(rangeOf),
+  );
 }

@@ -4,8 +4,9 @@ import { Text } from '../components/text.tsx';
 import {
   cancelJob,
   pauseQueue,
+  type RemovableState,
   removeDeadJob,
-  removeDeadJobs,
+  removeJobs,
   resumeQueue,
   retryDeadJob,
   retryDeadJobs,
@@ -52,15 +53,18 @@ export function retryAll(queue: QueueLocation, total: number): Action {
   };
 }
 
-export function removalOfAll(queue: QueueLocation, total: number): Action {
+export function removalOfAll(queue: QueueLocation, state: RemovableState, total: number): Action {
   return {
-    title: 'Remove all dead jobs',
+    title: `Remove all ${state} jobs`,
     verb: 'Remove all',
     isDestructive: true,
     effect: () => (
-      <p>This deletes all dead jobs, including their data and errors. The last count was {count(total)}.</p>
+      <p>
+        This deletes all {state} jobs, including their data and errors. The last count was {count(total)}.
+      </p>
     ),
-    run: async () => `Removed ${counted(await removeDeadJobs(queue), 'job')}.`,
+    run: async (_, progress) =>
+      `Removed ${counted(await removeJobs(queue, state, (done) => progress(`Removed ${count(done)}…`)), 'job')}.`,
   };
 }
 

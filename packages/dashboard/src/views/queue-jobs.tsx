@@ -97,12 +97,8 @@ function JobList({ state, isLatestFirst, summary }: JobListProps): VNode {
             <span class="muted">More jobs have completed.</span>
           </>
         )}
-        {state === 'dead' && total > 0 && (
-          <>
-            <ActionButton action={retryAll(queue, total)} isSmall />
-            <ActionButton action={removalOfAll(queue, total)} isSmall />
-          </>
-        )}
+        {state === 'dead' && total > 0 && <ActionButton action={retryAll(queue, total)} isSmall />}
+        {state !== 'active' && total > 0 && <ActionButton action={removalOfAll(queue, state, total)} isSmall />}
       </div>
       {state === 'dead' && !isLatestFirst && (
         <p class="muted">There are more than {count(sortedDeadJobsMax)} dead jobs, so they are sorted by ID.</p>

@@ -1,5 +1,14 @@
 /** The stored formats of queues and schedules, for the dashboard. They use no Node.js API. */
-export { cancelJobTxn, type PlainTxn, removeDeadTxn, retryDeadTxn, type WorkerRecord } from '../queue/admin-txns.ts';
+
+export { isSchema, type KeyWrite, planWrites, type ReadKeys, rootsOf } from '../collection/tool-plan.ts';
+export {
+  cancelJobTxn,
+  type PlainTxn,
+  removeDeadTxn,
+  removeJobTxn,
+  retryDeadTxn,
+  type WorkerRecord,
+} from '../queue/admin-txns.ts';
 export { activeCount, type JobState, jobStates, QueueKeys, queuesPrefix } from '../queue/keys.ts';
 export { findOldest, type OldestJob } from '../queue/oldest-job.ts';
 export {
