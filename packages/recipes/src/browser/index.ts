@@ -1,6 +1,15 @@
-/** The stored formats of queues and schedules, for the dashboard. They use no Node.js API. */
-
-export { isSchema, type KeyWrite, planWrites, type ReadKeys, rootsOf } from '../collection/tool-plan.ts';
+/** The stored formats of collections, queues and schedules, for the dashboard. They use no Node.js API. */
+export {
+  type Checkpoint,
+  collectionsPrefix,
+  decodeRow,
+  type Index,
+  isEach,
+  Keys as CollectionKeys,
+  pathOf,
+} from '../collection/format.ts';
+export { selectEntries } from '../collection/selection.ts';
+export { isSchema, type KeyWrite, planWrites, type ReadKeys, rootsOf, schemaOf } from '../collection/tool-plan.ts';
 export {
   cancelJobTxn,
   type PlainTxn,
