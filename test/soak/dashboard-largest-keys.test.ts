@@ -2,12 +2,12 @@
  * Lets the dashboard measure the largest prefixes of 1,000,000 keys, while a client reads and writes.
  * Prints that client's latencies before and during the measurement, and the member's CPU time.
  */
-import { readFileSync } from 'node:fs';
 import { loadavg } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { scaled } from '@quorate/base/testing';
 import { type Client, op } from 'quorate/client';
 import { expect, test } from 'vitest';
+import { cpuSecondsOf } from '../support/cpu-time.ts';
 import { DashboardFixture, needsChromium } from '../support/dashboard/dashboard-fixture.ts';
 
 const fixture = new DashboardFixture();
@@ -34,12 +34,6 @@ async function probeUntil(client: Client, end: Promise<unknown>): Promise<number
 function summaryOf(latencies: readonly number[]): string {
   const at = (share: number): string => latencies[Math.floor(share * (latencies.length - 1))]!.toFixed(1);
   return `${latencies.length} calls, p50 ${at(0.5)} ms, p99 ${at(0.99)} ms, max ${at(1)} ms`;
-}
-
-/** Returns the user and system time of a process, which Linux counts in ticks of 10 ms. */
-function cpuSecondsOf(pid: number): number {
-  const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
-  return (Number(fields[11]) + Number(fields[12])) / 100;
 }
 
 test('measures a million keys while the member serves other calls', {

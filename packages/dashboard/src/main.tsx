@@ -14,6 +14,7 @@ import { type Live, startPolling } from './live/poll.ts';
 import { keepUrlsPrivate, lastUrl, type Query, urlOf, useRoute } from './route.ts';
 import { clock, counted } from './text/format.ts';
 import { ClusterView } from './views/cluster.tsx';
+import { CollectionsView } from './views/collections.tsx';
 import { KeysView } from './views/keys.tsx';
 import { LeasesView } from './views/leases.tsx';
 import { LoadView } from './views/load.tsx';
@@ -35,6 +36,7 @@ const views: readonly [View, ...View[]] = [
   { name: 'cluster', title: 'Cluster', show: () => <ClusterView /> },
   { name: 'load', title: 'Load', show: () => <LoadView /> },
   { name: 'keys', title: 'Keys', show: (query) => <KeysView query={query} /> },
+  { name: 'collections', title: 'Collections', show: (query) => <CollectionsView query={query} /> },
   { name: 'watch', title: 'Watch', show: () => <WatchView /> },
   { name: 'leases', title: 'Leases', show: ({ id }) => <LeasesView selected={id} /> },
   { name: 'locks', title: 'Locks and elections', show: () => <LocksView /> },

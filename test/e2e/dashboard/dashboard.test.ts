@@ -24,6 +24,7 @@ const views: Readonly<Record<string, string>> = {
   Cluster: 'Storage on m1',
   Load: 'Write p50',
   Keys: 'shop/',
+  Collections: 'email (unique)',
   Watch: 'Key prefix to watch',
   Leases: 'services/billing-1',
   'Locks and elections': 'scheduler on host-b',

@@ -1,8 +1,9 @@
 /**
- * Sample data for the dashboard: keys, locks, an election, standby groups, queues and schedules.
+ * Sample data for the dashboard: keys, a collection, locks, an election, standby groups, queues and schedules.
  */
 
 import { Client, Election, Mutex, Session, StandbyGroup } from 'quorate/client';
+import { Collection, each } from 'quorate/collection';
 import { Queue } from 'quorate/queue';
 import { schedule } from 'quorate/scheduler';
 import { vi } from 'vitest';
@@ -31,6 +32,7 @@ export async function fillForDashboard(endpoints: readonly string[]): Promise<{ 
   await kv.put(`odd/${reversed}`, `${reversed}\u0007\n\u200bשלום`);
   await kv.put('odd/long', longLine);
   await kv.put('odd/bytes', Buffer.from([0, 1, 254, 255, 72, 105]));
+  await fillCollection(client);
   const sessions = [await Session.open(client, { ttl: 60 }), await Session.open(client, { ttl: 60 })] as const;
   for (const [i, { lease }] of sessions.entries()) await kv.put(`services/billing-${i + 1}`, 'up', { lease });
   await new Mutex(sessions[0], 'locks/nightly-report').lock();
@@ -54,6 +56,21 @@ export async function fillForDashboard(endpoints: readonly string[]): Promise<{ 
       client.close();
     },
   };
+}
+
+async function fillCollection(client: Client): Promise<void> {
+  type Customer = { email: string; city: string; age: number; tags: string[] };
+  const customers = new Collection<Customer>(client, 'customers', {
+    unique: ['email'],
+    indexes: [['city', 'age'], each('tags')],
+  });
+  const cities = ['Oslo', 'Lima', markup];
+  await customers.putAll(
+    Array.from({ length: 30 }, (_, i): [string, Customer] => [
+      `c${100 + i}`,
+      { email: `user-${i}@example.com`, city: cities[i % 3]!, age: 20 + i, tags: ['newsletter'] },
+    ]),
+  );
 }
 
 /** Adds jobs that fail their only attempt with `error`, and waits until they are dead. */

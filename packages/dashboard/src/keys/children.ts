@@ -3,7 +3,7 @@
  * skipped by seeking past it, so a million keys in ten folders take ten requests.
  */
 import type { KeyValue, RangeResponse } from '../api/messages.ts';
-import { type ByteString, fromBase64, prefixEnd, toBase64 } from '../text/bytes.ts';
+import { type ByteString, fromBase64, prefixEnd, toBase64, toText } from '../text/bytes.ts';
 
 /** Sends a range request. The dashboard passes the gateway, and tests pass a fake store. */
 export type RangeReader = (request: Readonly<Record<string, unknown>>) => Promise<RangeResponse>;
@@ -28,8 +28,16 @@ export interface Page<Item> {
   readonly next: ByteString | undefined;
 }
 
+/** The keys in `[start, end)`. An `end` of one zero byte means no upper bound. */
+export interface Bounds {
+  readonly start: ByteString;
+  readonly end: ByteString;
+}
+
 export interface ListOptions {
   readonly prefix: ByteString;
+  /** Lists only a part of the prefix, such as the part that the user may read. */
+  readonly bounds?: Bounds | undefined;
   /** An empty separator lists the keys without folders. */
   readonly separator: ByteString;
   /** The revision to read at. Default, or 0: the latest. */
@@ -43,11 +51,12 @@ const pageSize = 100;
 export async function childrenOf(options: ListOptions, listedMax: number, readRange: RangeReader): Promise<Children> {
   const { prefix, separator, revision = 0, from } = options;
   const list: Child[] = [];
-  let next: ByteString | undefined = from ?? (prefix === '' ? '\0' : prefix);
+  const { start, end } = boundsOf(prefix, options.bounds);
+  let next: ByteString | undefined = from ?? start;
   while (next !== undefined && list.length < listedMax) {
     const { kvs = [], more = false }: RangeResponse = await readRange({
       key: toBase64(next),
-      range_end: toBase64(prefixEnd(prefix)),
+      range_end: toBase64(end),
       revision,
       limit: pageSize,
       keys_only: true,
@@ -59,7 +68,7 @@ export async function childrenOf(options: ListOptions, listedMax: number, readRa
     }
     const last = list.at(-1);
     if (!more || last === undefined) return { prefix, list, next: undefined };
-    next = last.isFolder ? keyAfter(last.path, prefix) : `${last.path}\0`;
+    next = last.isFolder ? keyAfter(last.path, end) : `${last.path}\0`;
   }
   return { prefix, list, next };
 }
@@ -79,6 +88,26 @@ export async function firstChildrenOf(
   return isRoot ? childrenOf({ ...options, prefix: separator }, listedMax, readRange) : found;
 }
 
+/** Lists the folders directly under a prefix by their names, as the recipes store their instances. */
+export async function namesUnder(
+  { prefix, from }: Pick<ListOptions, 'prefix' | 'from'>,
+  limit: number,
+  readRange: RangeReader,
+): Promise<Page<string>> {
+  const { list, next } = await childrenOf({ prefix, separator: '/', from }, limit, readRange);
+  const nameOf = ({ path, isFolder }: Child): string | [] => (isFolder && toText(path.slice(prefix.length, -1))) || [];
+  return { items: list.slice(0, limit).flatMap(nameOf), next: list[limit]?.path ?? next };
+}
+
+/** Returns the range of the keys that have `prefix` and are within `bounds`. */
+export function boundsOf(prefix: ByteString, bounds: Bounds = { start: '', end: '\0' }): Bounds {
+  const end = prefixEnd(prefix);
+  return {
+    start: bounds.start > prefix ? bounds.start : prefix || '\0',
+    end: endsBefore(bounds.end, end) ? bounds.end : end,
+  };
+}
+
 function childOf({ key }: KeyValue, prefix: ByteString, separator: ByteString): Child {
   const path = fromBase64(key);
   const at = separator === '' ? -1 : path.indexOf(separator, prefix.length);
@@ -86,8 +115,12 @@ function childOf({ key }: KeyValue, prefix: ByteString, separator: ByteString): 
   return { path: path.slice(0, at + separator.length), isFolder: true };
 }
 
-/** Returns the first possible key after a folder, or undefined if it is outside the prefix. */
-function keyAfter(folder: ByteString, prefix: ByteString): ByteString | undefined {
-  const end = prefixEnd(folder);
-  return end === '\0' || end === prefixEnd(prefix) ? undefined : end;
+/** Returns the first possible key after a folder, or undefined if it is not below `end`. */
+function keyAfter(folder: ByteString, end: ByteString): ByteString | undefined {
+  const next = prefixEnd(folder);
+  return endsBefore(next, end) ? next : undefined;
+}
+
+function endsBefore(a: ByteString, b: ByteString): boolean {
+  return a !== '\0' && (b === '\0' || a < b);
 }

@@ -25,8 +25,8 @@ import {
 } from '@quorate/recipes/browser';
 import { call, rangeReader } from '../api/gateway.ts';
 import { type KeyValue, numberOf, type RangeResponse, type TxnResponse } from '../api/messages.ts';
-import { type ByteString, fromBase64, fromText, prefixRange, toBase64, toLossyText, toText } from '../text/bytes.ts';
-import { childrenOf, type Page } from './children.ts';
+import { type ByteString, fromBase64, fromText, prefixRange, toBase64, toLossyText } from '../text/bytes.ts';
+import { namesUnder, type Page } from './children.ts';
 
 /** The keys of one queue, under the prefix of the namespace in which it was created. */
 export class QueueLocation {
@@ -146,13 +146,8 @@ export async function listQueues(
   { namespace, from, limit }: { namespace: ByteString; from: ByteString | undefined; limit: number },
   signal: AbortSignal,
 ): Promise<Page<QueueLocation>> {
-  const prefix = namespace + queuesPrefix;
-  const { list, next } = await childrenOf({ prefix, separator: '/', from }, limit, rangeReader(signal));
-  const items = list.slice(0, limit).flatMap(({ path, isFolder }) => {
-    const name = isFolder ? toText(path.slice(prefix.length, -1)) : undefined;
-    return name ? [new QueueLocation(namespace, name)] : [];
-  });
-  return { items, next: list[limit]?.path ?? next };
+  const { items, next } = await namesUnder({ prefix: namespace + queuesPrefix, from }, limit, rangeReader(signal));
+  return { items: items.map((name) => new QueueLocation(namespace, name)), next };
 }
 
 /** Reads the state of a queue. The counts of unfinished and dead jobs are taken at one revision. */

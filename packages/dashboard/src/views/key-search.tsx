@@ -23,11 +23,16 @@ export function KeySearch({ selected, ...filter }: SearchProps): VNode {
   useEffect(() => setText(shown), [shown]);
   useEffect(() => setTypedSeparator(separator), [separator]);
   useEffect(() => setTime(undefined), [at]);
-  /** Applies a change along with the typed prefix and separator. A new prefix closes the selected key. */
+  /** Applies a change along with the typed prefix and separator. A new prefix drops the bounds and the selected key. */
   const go = (change: Partial<KeyFilter>): void => {
     const isSame = text === shown;
     location.hash = keysUrl(
-      { ...filter, separator: typedSeparator, ...(!isSame && { prefix: fromText(text) }), ...change },
+      {
+        ...filter,
+        separator: typedSeparator,
+        ...(!isSame && { prefix: fromText(text), bounds: undefined }),
+        ...change,
+      },
       isSame ? selected : undefined,
     );
   };

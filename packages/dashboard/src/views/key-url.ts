@@ -1,5 +1,6 @@
 /** Builds and parses the URLs of the Keys view. Default values are omitted. */
 
+import type { Bounds } from '../keys/children.ts';
 import type { RevisionStamp } from '../keys/revision-times.ts';
 import { type Query, urlOf } from '../route.ts';
 import type { ByteString } from '../text/bytes.ts';
@@ -12,12 +13,15 @@ export interface KeyFilter {
   readonly separator: ByteString;
   /** A past state as encoded by {@link encodeState}; empty for the current state. */
   readonly at: string;
+  /** Limits the list to a range, for a user whose permission is not a prefix. */
+  readonly bounds?: Bounds | undefined;
 }
 
 const defaultSeparator = '/';
 
-export function filterOf({ prefix = '', separator = defaultSeparator, at = '' }: Query): KeyFilter {
-  return { prefix, separator, at: /^\d{1,15}(?:~\d{1,15})?$/.test(at) ? at : '' };
+export function filterOf({ prefix = '', separator = defaultSeparator, at = '', start = '', end }: Query): KeyFilter {
+  const bounds = end ? { start, end } : undefined;
+  return { prefix, separator, at: /^\d{1,15}(?:~\d{1,15})?$/.test(at) ? at : '', bounds };
 }
 
 /** Encodes a revision and the time for which it was selected: `14~1797910678000`. */
@@ -37,11 +41,12 @@ export function stateText(at: string): string {
 }
 
 /** Returns the URL of a key list, optionally with `key` selected. */
-export function keysUrl({ prefix, separator, at }: KeyFilter, key?: ByteString): string {
+export function keysUrl({ prefix, separator, at, bounds }: KeyFilter, key?: ByteString): string {
   return urlOf('keys', {
     prefix: prefix || undefined,
     separator: separator === defaultSeparator ? undefined : separator,
     at: at || undefined,
+    ...bounds,
     key,
   });
 }

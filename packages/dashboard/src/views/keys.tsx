@@ -1,5 +1,5 @@
 /** The Keys view: a tree of keys next to the details of the selected key. */
-import type { VNode } from 'preact';
+import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { isDenied, rangeReader } from '../api/gateway.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
@@ -7,8 +7,8 @@ import { useLiveRequest, useRequest, useSession } from '../components/hooks.ts';
 import { useKept } from '../components/kept.ts';
 import { Loaded } from '../components/layout.tsx';
 import { Key, Text } from '../components/text.tsx';
-import { type Child, firstChildrenOf } from '../keys/children.ts';
-import { countPrefix, deletePrefix, writeKey } from '../keys/version.ts';
+import { type Bounds, boundsOf, type Child, firstChildrenOf } from '../keys/children.ts';
+import { countKeys, deletePrefix, writeKey } from '../keys/version.ts';
 import type { Query } from '../route.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
@@ -16,7 +16,7 @@ import { commandLine } from '../text/shell.ts';
 import { KeyDetail } from './key-detail.tsx';
 import { KeySearch } from './key-search.tsx';
 import { filterOf, type KeyFilter, keysUrl, keyUrl, revisionOf } from './key-url.ts';
-import { ownRanges } from './permissions.ts';
+import { type KeyRange, ownRanges } from './permissions.ts';
 import { drafts } from './value-editor.tsx';
 import { OwnerNote, useWriteAccess } from './write-access.tsx';
 
@@ -25,36 +25,63 @@ const pageSize = 200;
 export function KeysView({ query }: { readonly query: Query }): VNode {
   const { key } = query;
   const filter = filterOf(query);
-  const { prefix, separator, at } = filter;
+  const url = keysUrl(filter);
   return (
     <>
       <KeySearch {...filter} selected={key} />
-      <Drafts selected={at === '' ? key : undefined} />
-      <div class={`keys ${key === undefined ? '' : 'selected'}`}>
-        <Listing key={`${prefix}\0${separator}\0${at}`} {...filter} selected={key} />
-        {key !== undefined && <KeyDetail key={`${key}\0${at}`} name={key} at={at} back={keysUrl(filter)} />}
+      <KeyPanes selected={key} at={filter.at} back={url}>
+        <Listing key={url} filter={filter} selected={key} />
+      </KeyPanes>
+    </>
+  );
+}
+
+interface PanesProps {
+  readonly selected: ByteString | undefined;
+  readonly at?: string;
+  /** The URL of the list without a selected key. */
+  readonly back: string;
+  /** A section with the class `listing`. */
+  readonly children: ComponentChildren;
+}
+
+/** Shows a list next to the details of its selected key. */
+export function KeyPanes({ selected, at = '', back, children }: PanesProps): VNode {
+  return (
+    <>
+      <Drafts selected={at === '' ? selected : undefined} />
+      <div class={`keys ${selected === undefined ? '' : 'selected'}`}>
+        {children}
+        {selected !== undefined && <KeyDetail key={`${selected}\0${at}`} name={selected} at={at} back={back} />}
       </div>
     </>
   );
 }
 
-interface ListingProps extends KeyFilter {
+interface ListingProps {
+  readonly filter: KeyFilter;
   readonly selected: ByteString | undefined;
 }
 
-function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
+function Listing({ filter, selected }: ListingProps): VNode {
+  const { prefix, separator, at, bounds } = filter;
   const [limit, setLimit] = useState(pageSize);
   const revision = revisionOf(at);
   const first = useLiveRequest(
-    (signal) => firstChildrenOf({ prefix, separator, revision }, limit, rangeReader(signal)),
+    (signal) => firstChildrenOf({ prefix, separator, revision, bounds }, limit, rangeReader(signal)),
     [],
   );
-  const total = useLiveRequest((signal) => countPrefix(prefix, revision, signal), []);
+  const total = useLiveRequest((signal) => countKeys(boundsOf(prefix, bounds), revision, signal), []);
   const { isPermitted, isOffered, owner } = useWriteAccess({ path: prefix, isPrefix: true });
   if (isDenied(first.error)) return <Allowed separator={separator} />;
   return (
     <section class="listing" aria-label="Keys">
-      <Path {...{ prefix, separator, at }} />
+      <Path {...filter} />
+      {bounds !== undefined && (
+        <p class="hint">
+          Only <BoundsText {...bounds} />.
+        </p>
+      )}
       <p class="summary">
         <span role="status">{total.value !== undefined && counted(total.value, 'key')}</span>
         <span class="actions">{at === '' && isPermitted && <ActionButton action={creation(prefix)} isSmall />}</span>
@@ -72,14 +99,10 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
               {list.length === 0 && (
                 <p class="empty">No keys {at === '' ? 'have this prefix' : 'had this prefix at that time'}.</p>
               )}
-              {prefix !== '' && list[0]?.path !== prefix && <Lookup {...{ prefix, separator, at }} />}
+              {prefix !== '' && list[0]?.path !== prefix && <Lookup {...filter} />}
               <ul class="tree">
                 {list.map((child) => (
-                  <Entry
-                    key={child.path}
-                    {...{ child, base, prefix, separator, at }}
-                    isSelected={child.path === selected}
-                  />
+                  <Entry key={child.path} {...{ child, base, filter }} isSelected={child.path === selected} />
                 ))}
               </ul>
               {next !== undefined && (
@@ -91,13 +114,13 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
           );
         }}
       </Loaded>
-      {at === '' && isOffered && prefix !== '' && (total.value ?? 0) > 0 && (
+      {at === '' && isOffered && prefix !== '' && bounds === undefined && (total.value ?? 0) > 0 && (
         <p class="spaced">
           <ActionButton
             action={deletion(prefix, total.value ?? 0)}
             onDone={() => {
               // The selected key may have been deleted.
-              location.hash = keysUrl({ prefix, separator, at });
+              location.hash = keysUrl(filter);
             }}
             isSmall
           />
@@ -108,10 +131,10 @@ function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
 }
 
 /** Links to the prefix as a key, because a deleted key still has a history. */
-function Lookup({ prefix, separator, at }: KeyFilter): VNode {
+function Lookup(filter: KeyFilter): VNode {
   return (
     <p class="hint lookup">
-      <a href={keysUrl({ prefix, separator, at }, prefix)}>Look up a deleted key with exactly this name</a>
+      <a href={keysUrl(filter, filter.prefix)}>Look up a deleted key with exactly this name</a>
     </p>
   );
 }
@@ -142,7 +165,7 @@ function baseOf(prefix: ByteString, separator: ByteString): number {
   return at === -1 ? 0 : at + separator.length;
 }
 
-function Path({ prefix, separator, at }: KeyFilter): VNode {
+function Path({ prefix, separator, at, bounds }: KeyFilter): VNode {
   const ends: number[] = [];
   for (let at = prefix.indexOf(separator); separator !== '' && at !== -1; ) {
     ends.push(at + separator.length);
@@ -153,7 +176,7 @@ function Path({ prefix, separator, at }: KeyFilter): VNode {
     <nav class="path" aria-label="Path">
       <a href={keysUrl({ prefix: '', separator, at })}>all keys</a>
       {ends.map((end, i) => (
-        <a key={end} href={keysUrl({ prefix: prefix.slice(0, end), separator, at })}>
+        <a key={end} href={keysUrl({ prefix: prefix.slice(0, end), separator, at, bounds })}>
           <Key bytes={prefix.slice(ends[i - 1] ?? 0, end)} />
         </a>
       ))}
@@ -166,14 +189,15 @@ function Path({ prefix, separator, at }: KeyFilter): VNode {
   );
 }
 
-interface EntryProps extends KeyFilter {
+interface EntryProps {
+  readonly filter: KeyFilter;
   readonly child: Child;
   readonly base: number;
   readonly isSelected: boolean;
 }
 
-function Entry({ child: { path, isFolder }, base, prefix, separator, at, isSelected }: EntryProps): VNode {
-  const url = isFolder ? keysUrl({ prefix: path, separator, at }) : keysUrl({ prefix, separator, at }, path);
+function Entry({ child: { path, isFolder }, base, filter, isSelected }: EntryProps): VNode {
+  const url = isFolder ? keysUrl({ ...filter, prefix: path }) : keysUrl(filter, path);
   return (
     <li class={isFolder ? 'folder' : ''}>
       <a href={url} aria-current={isSelected ? 'true' : undefined}>
@@ -195,10 +219,10 @@ function Allowed({ separator }: { readonly separator: ByteString }): VNode {
       <Loaded of={ranges}>
         {(list) => (
           <ul class="tree">
-            {list.map(({ key, isPrefix }) => (
-              <li key={key} class={isPrefix ? 'folder' : ''}>
-                <a href={keysUrl({ prefix: key, separator, at: '' }, isPrefix ? undefined : key)}>
-                  <Key bytes={key} />
+            {list.map(({ key, end, isPrefix }, i) => (
+              <li key={i} class={end === '' ? '' : 'folder'}>
+                <a href={rangeUrl({ key, end, isPrefix }, separator)}>
+                  {isPrefix || end === '' ? <Key bytes={key} /> : <BoundsText start={key} end={end} />}
                 </a>
               </li>
             ))}
@@ -206,6 +230,29 @@ function Allowed({ separator }: { readonly separator: ByteString }): VNode {
         )}
       </Loaded>
     </section>
+  );
+}
+
+/** A range that is not a prefix opens at the innermost folder that contains all of it. */
+function rangeUrl({ key, end, isPrefix }: KeyRange, separator: ByteString): string {
+  if (isPrefix || end === '') return keysUrl({ prefix: key, separator, at: '' }, isPrefix ? undefined : key);
+  let common = 0;
+  while (end !== '\0' && common < key.length && key[common] === end[common]) common++;
+  const prefix = key.slice(0, baseOf(key.slice(0, common), separator));
+  return keysUrl({ prefix, separator, at: '', bounds: { start: key, end } });
+}
+
+function BoundsText({ start, end }: Bounds): VNode {
+  return (
+    <>
+      keys from <Key bytes={start} />
+      {end !== '\0' && (
+        <>
+          {' '}
+          up to but not including <Key bytes={end} />
+        </>
+      )}
+    </>
   );
 }
 

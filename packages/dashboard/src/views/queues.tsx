@@ -7,8 +7,9 @@ import { Pager, usePages } from '../components/pager.tsx';
 import { Text } from '../components/text.tsx';
 import { QueueLocation, type QueueSummary, readQueues } from '../keys/queues.ts';
 import type { Query } from '../route.ts';
-import { type ByteString, fromText, toLossyText } from '../text/bytes.ts';
+import { type ByteString, toLossyText } from '../text/bytes.ts';
 import { count, timeZone } from '../text/format.ts';
+import { NamespaceSearch } from './namespace-search.tsx';
 import { OutcomeTag, QueueDetail, QueueState, waitingTime } from './queue-detail.tsx';
 import { queuesUrl, queueUrl } from './queue-url.ts';
 import { cronOf, lastRunOf, nextRunOf } from './schedule-times.tsx';
@@ -35,7 +36,7 @@ function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
         : ' in this namespace';
   return (
     <>
-      <QueueSearch namespace={namespace} />
+      <NamespaceSearch kind="Queue" namespace={namespace} urlOf={queuesUrl} />
       <Loaded of={request}>
         {({ items }) => {
           const queues = items.filter(({ queue }) => queue.scheduleName === undefined);
@@ -68,34 +69,6 @@ function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
         }}
       </Loaded>
     </>
-  );
-}
-
-/** The name field opens a queue directly, for users who have permission for only that queue. */
-function QueueSearch({ namespace }: { readonly namespace: ByteString }): VNode {
-  const submit = (event: SubmitEvent): void => {
-    event.preventDefault();
-    const fields = new FormData(event.currentTarget as HTMLFormElement);
-    location.hash = queuesUrl(fromText(String(fields.get('namespace'))), fromText(String(fields.get('queue'))));
-  };
-  return (
-    <form class="search" onSubmit={submit}>
-      <label>
-        Namespace prefix
-        <input
-          name="namespace"
-          defaultValue={toLossyText(namespace)}
-          placeholder="none"
-          spellcheck={false}
-          autocomplete="off"
-        />
-      </label>
-      <label>
-        Queue name
-        <input name="queue" placeholder="all queues" spellcheck={false} autocomplete="off" />
-      </label>
-      <button type="submit">Show</button>
-    </form>
   );
 }
 
