@@ -3,18 +3,22 @@
  * takes, and the member's CPU time while the view stays open.
  */
 import { loadavg } from 'node:os';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { scaled } from '@quorate/base/testing';
+import type * as formats from '@quorate/recipes/browser';
 import { op } from 'quorate/client';
 import { Collection } from 'quorate/collection';
 import { expect, test } from 'vitest';
-import { type Index, Keys } from '../../packages/recipes/src/collection/format.ts';
 import { cpuSecondsOf } from '../support/cpu-time.ts';
 import { find, nextPage, shownIds } from '../support/dashboard/collection-page.ts';
 import { DashboardFixture, needsChromium } from '../support/dashboard/dashboard-fixture.ts';
+import { root } from '../support/root.ts';
 
 type User = { readonly email: string; readonly city: string };
 
+// Only the dashboard bundles this module, so it has no built form.
+const { CollectionKeys }: typeof formats = await import(join(root, 'packages/recipes/src/browser/index.ts'));
 const fixture = new DashboardFixture();
 const recordCount = scaled(500_000);
 const recordsPerTxn = 500;
@@ -25,8 +29,8 @@ test('browses half a million records with reads of one page', { ...needsChromium
   const users = new Collection<User>(client, 'users', { unique: ['email'], indexes: ['city'] });
   await users.ready();
   // Without another writer, the records and their entries need no checks.
-  const keys = new Keys('users');
-  const { indexes } = (await client.json.get<{ indexes: Index[] }>(keys.schema))!;
+  const keys = new CollectionKeys('users');
+  const { indexes } = (await client.json.get<{ indexes: formats.Index[] }>(keys.schema))!;
   const putsOf = (i: number): ReturnType<typeof op.put>[] => {
     const [id, user] = [`u${1_000_000 + i}`, { email: `${1_000_000 + i}@example.com`, city: i % 2 ? 'Oslo' : 'Lima' }];
     const entries = indexes.flatMap((index) => keys.place(index, id, user).keys);
