@@ -8,8 +8,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Worker } from 'node:worker_threads';
 import { needs, optional, scaled } from '@quorate/base/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { StoreProcess } from '../../support/embedded/store-process.ts';
 import { root } from '../../support/root.ts';
 import { SmallVolume } from '../../support/storage/small-volume.ts';
 import { previousRelease, releasedBuild } from '../../support/upgrades/released.ts';
@@ -116,4 +118,32 @@ test('on a disk that is sometimes full', { ...optional('root', process.getuid?.(
 
 test('with processes of the previous release', { ...needs('the git history', released !== undefined), timeout }, () =>
   run(['quorate', released!.library]),
+);
+
+test.runIf(process.platform === 'linux').for(['terminated', 'closed'])(
+  'a worker thread that is %s does not retain the key table',
+  { timeout },
+  async (ending) => {
+    const parent = mkdtempSync(join(tmpdir(), 'quorate-direct-'));
+    onTestFinished(() => rmSync(parent, { recursive: true }));
+    const [library, options] = [join(root, 'dist/quorate.js'), { dataDir: join(parent, 'data'), shared: true }];
+    const owner = new StoreProcess(library, options);
+    expect([await owner.opened, await owner.increment()]).toEqual(['owner', 'owner 1']);
+    const source = `
+      const { parentPort, workerData } = require('node:worker_threads');
+      import(workerData.library).then(({ open }) => open(workerData.options)).then((db) => {
+        parentPort.on('message', async (close) => parentPort.postMessage(await (close ? db.close() : db.json.get('count'))));
+      });`;
+    const worker = new Worker(source, { eval: true, workerData: { library, options } });
+    onTestFinished(async () => void (await worker.terminate()));
+    const ask = async (close: boolean): Promise<unknown> => {
+      worker.postMessage(close);
+      return (await once(worker, 'message'))[0];
+    };
+    const isMapped = (): boolean => readFileSync('/proc/self/maps', 'utf8').includes('quorate-key-table');
+    await vi.waitFor(async () => expect([await ask(false), isMapped()]).toEqual([1, true]), eventually);
+    expect([await owner.increment(), await ask(false)]).toEqual(['owner 2', 2]);
+    await (ending === 'closed' ? ask(true) : worker.terminate());
+    expect(isMapped()).toBe(false);
+  },
 );

@@ -8,6 +8,7 @@ import { constants, existsSync, fstatSync, ftruncateSync } from 'node:fs';
 import { access, rm } from 'node:fs/promises';
 import { arch, platform } from 'node:os';
 import { dirname, join } from 'node:path';
+import { isMainThread } from 'node:worker_threads';
 import { libcFunction, loadPointers } from '@quorate/base/libc';
 import { inheritOwner } from '@quorate/base/node';
 import type { MappedTable, SharedMemory } from '@quorate/server';
@@ -19,6 +20,7 @@ const isLinux = platform() === 'linux';
 const [AF_UNIX, SOCK_STREAM, SCM_RIGHTS, F_SETFL, PROT_READ, PROT_WRITE, MAP_SHARED] = [1, 1, 1, 4, 1, 2, 1];
 /** Only Linux has these. */
 const [MFD_CLOEXEC, MFD_ALLOW_SEALING] = [1, 2];
+const [MAP_PRIVATE, MAP_FIXED, MAP_ANONYMOUS] = [2, 16, 32];
 const [F_ADD_SEALS, F_SEAL_SHRINK, F_SEAL_GROW, F_SEAL_FUTURE_WRITE] = [1033, 2, 4, 16];
 /**
  * `controlHeader` is the words of a `cmsghdr` that one descriptor follows. macOS has no flags for close-on-exec, but
@@ -28,6 +30,9 @@ const { SOCK_CLOEXEC, MSG_CMSG_CLOEXEC, controlHeader, controlBytes } = isLinux
   ? { SOCK_CLOEXEC: 0x8_0000, MSG_CMSG_CLOEXEC: 0x4000_0000, controlHeader: [20, 0, 1, SCM_RIGHTS], controlBytes: 24n }
   : { SOCK_CLOEXEC: 0, MSG_CMSG_CLOEXEC: 0, controlHeader: [16, 0xffff, SCM_RIGHTS], controlBytes: 16n };
 const backlog = 128;
+/** Only V8 is known to give a resizable buffer a mapping of its own. */
+const mapsOverBuffer = !isMainThread && isLinux && process.versions['bun'] === undefined;
+const ResizableBuffer = ArrayBuffer as new (length: number, options: { maxByteLength: number }) => ArrayBuffer;
 
 let loading: ReturnType<typeof loadCalls> | undefined;
 
@@ -79,7 +84,8 @@ export async function mapMemory(socket: SocketPath, address: string, renew: () =
     await renew();
     file = c.receive(connection);
     // By path, because a descriptor would not notice that the directory was moved.
-    return { ...c.map(file, PROT_READ), hasSameOwner: () => existsSync(lockSocket) };
+    const mapped = mapsOverBuffer ? c.mapOverBuffer(file) : c.map(file, PROT_READ);
+    return { ...mapped, hasSameOwner: () => existsSync(lockSocket) };
   } finally {
     c.close(connection);
     if (file !== undefined) c.close(file);
@@ -136,6 +142,19 @@ async function loadCalls() {
         unmap();
         throw error;
       }
+    },
+    /**
+     * Maps the file read-only over the pages that a resizable buffer reserves. A terminated worker runs no more code,
+     * but V8 unmaps the pages of its buffers, so the mapping cannot retain a dropped table for the life of the process.
+     */
+    mapOverBuffer(file: number) {
+      const { size } = fstatSync(file);
+      const reserved = Buffer.from(new ResizableBuffer(1, { maxByteLength: size }));
+      const replace = (flags: number, descriptor: number): number =>
+        mmap(Number(addressOf(reserved)), size, PROT_READ, MAP_FIXED | flags, descriptor, 0);
+      // The range stays V8's, and `unmap` keeps it from being collected.
+      const unmap = (): void => void replace(MAP_PRIVATE | MAP_ANONYMOUS, -1);
+      return { buffer: viewOf(replace(MAP_SHARED, file), size), unmap };
     },
     /** Keeps other processes from resizing or changing the file. Linux before 5.1 lacks the second seal. */
     seal(file: number): void {
