@@ -6,6 +6,7 @@ import { setImmediate } from 'node:timers/promises';
 import { offlineDefragmentAdvice } from '@quorate/backend';
 import { silentLogger } from '@quorate/base';
 import { freeUrl } from '@quorate/base/testing';
+import { Status } from '@quorate/proto';
 import { Client, type ErasureProgress, type OpenOptions, open, type Quorate } from '@quorate/quorate';
 import { Collection } from '@quorate/recipes/collection';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -141,6 +142,14 @@ test('a canceled erasure can be repeated under writes, and a watch continues', a
   expect(filesWith(secret)).toEqual([]);
   await db.text.put('later', 'value');
   expect((await change).value).toMatchObject({ key: 'later', value: 'value' });
+});
+
+test("an erasure obeys its own timeout, but not the client's default", async () => {
+  const db = await setUp().start('a');
+  const client = new Client({ endpoints: [`127.0.0.1:${db.clientPorts[0]}`], timeoutMs: 1 });
+  onTestFinished(() => client.close());
+  await expect(client.eraseHistory()).resolves.toBeUndefined();
+  await expect(client.eraseHistory({ timeoutMs: 1 })).rejects.toMatchObject({ status: Status.DEADLINE_EXCEEDED });
 });
 
 test('writes that are not awaited keep their order during an erasure', async () => {

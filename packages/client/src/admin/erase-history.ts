@@ -2,6 +2,7 @@
 import { maintenanceService, Status } from '@quorate/proto';
 import { type CallOptions, parseOperation } from '../calls/call-options.ts';
 import type { Caller } from '../calls/caller.ts';
+import { embeddedEndpoint } from '../calls/embedded-pool.ts';
 import { RpcError } from '../common/errors.ts';
 
 /** A step of an erasure that begins on a member. */
@@ -18,6 +19,8 @@ export interface EraseHistoryOptions extends CallOptions {
   readonly onProgress?: ((progress: ErasureProgress) => void) | undefined;
 }
 
+const interrupted = 'the erasure was interrupted; run it again';
+
 export async function eraseHistory(caller: Caller, options: EraseHistoryOptions): Promise<void> {
   const { onProgress, ...call } = parseOperation<Pick<EraseHistoryOptions, 'onProgress'>>('eraseHistory', options, {
     onProgress: 'callback',
@@ -28,10 +31,19 @@ export async function eraseHistory(caller: Caller, options: EraseHistoryOptions)
       onProgress?.({ step: step as ErasureProgress['step'], member });
     }
   } catch (error) {
-    if (!(error instanceof RpcError) || error.status !== Status.UNIMPLEMENTED) throw error;
+    if (!(error instanceof RpcError)) throw error;
     const { status, endpoint, sent } = error;
-    const details = `cannot erase the history of the member at ${endpoint}: it runs etcd, or version 0.18.0 or earlier`;
-    throw new RpcError({ status, endpoint, sent, details }, { cause: error });
+    const details = detailsOf(error);
+    throw details === undefined ? error : new RpcError({ status, endpoint, sent, details }, { cause: error });
   }
-  throw new Error('the erasure was interrupted; run it again');
+  throw new Error(interrupted);
+}
+
+/** Explains the failures whose own message does not say what to do. */
+function detailsOf({ status, endpoint, sent, details }: RpcError): string | undefined {
+  if (status === Status.UNAVAILABLE && sent) return `${interrupted} (${details})`;
+  if (status !== Status.UNIMPLEMENTED) return undefined;
+  return endpoint === embeddedEndpoint
+    ? 'cannot erase the history: the process that runs the member has version 0.18.0; upgrade it'
+    : `cannot erase the history of the member at ${endpoint}: it runs etcd, or version 0.18.0 or earlier`;
 }
