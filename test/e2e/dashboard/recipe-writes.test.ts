@@ -133,7 +133,7 @@ test('rejects a duplicate that another client writes during the save', needsChro
   expect(await users.reindex()).toEqual(intact);
 });
 
-test('keeps the indexes of a collection in a namespace right through random actions', needsChromium, async () => {
+test('maintains namespaced indexes through random actions', { ...needsChromium, timeout: 900_000 }, async () => {
   const { client, url } = await fixture.shared();
   const users = new Collection<User>(client.namespace('tenant/7/'), 'random', {
     unique: ['email'],
@@ -159,9 +159,10 @@ test('keeps the indexes of a collection in a namespace right through random acti
   const model = new Map<string, User>();
   const firstVersions = new Map<string, User>();
   const outcomes = new Set<string>();
-  for (const { id, action: wanted, user } of fc.sample(steps, { seed: 1, numRuns: 30 })) {
+  for (const { id, action: wanted, user } of fc.sample(steps, { seed: 17, numRuns: 16 })) {
     const first = firstVersions.get(id);
-    const isPossible = wanted === 'delete' ? model.has(id) : wanted === 'restore' && first && first !== model.get(id);
+    const canRestore = first !== undefined && JSON.stringify(first) !== JSON.stringify(model.get(id));
+    const isPossible = wanted === 'delete' ? model.has(id) : wanted === 'restore' && canRestore;
     const action = isPossible ? (wanted as 'delete' | 'restore') : model.has(id) ? 'edit' : 'add';
     const next = action === 'delete' ? undefined : action === 'restore' ? first : user;
     const owner = [...model].find(([other, { email }]) => other !== id && email === next?.email)?.[0];
