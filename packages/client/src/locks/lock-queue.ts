@@ -17,6 +17,7 @@ import { compare, op } from '../kv/txn.ts';
 import { scopedCondition } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
 import type { Contender } from './contender.ts';
+import type { HeldKeys } from './held-keys.ts';
 import { keyId, Turn } from './key-turns.ts';
 import type { RevivedKeys } from './revived-keys.ts';
 import { Session } from './session.ts';
@@ -72,6 +73,7 @@ export class Queue {
   /** Undefined for a contender whose lease this process does not renew. */
   readonly #strays: StrayKeys | undefined;
   readonly #revived: RevivedKeys | undefined;
+  readonly #held: HeldKeys | undefined;
   /** Number of `enqueue` calls in progress. */
   #enqueuing = 0;
   /** The value of the latest `enqueue`. */
@@ -83,6 +85,7 @@ export class Queue {
     this.#session = session;
     this.#strays = session instanceof Session ? StrayKeys.of(session) : undefined;
     this.#revived = session instanceof Session ? session.revivedKeys : undefined;
+    this.#held = session instanceof Session ? session.heldKeys : undefined;
     this.#prefix = Buffer.concat([toBuffer(name), Buffer.from('/')]);
     // Format the id as Go prints an int64 in hex, possibly negative, to match the keys of etcd's
     // clients.
@@ -102,7 +105,15 @@ export class Queue {
   resume({ revision }: QueuePosition): Turn | undefined {
     if (this.#strays === undefined) return undefined;
     this.#strays.use(this.#id, this);
-    return Turn.resume(this.#session, this.key, revision);
+    const turn = Turn.resume(this.#session, this.key, revision);
+    if (turn !== undefined) this.#held?.add(this.key, revision, turn);
+    return turn;
+  }
+
+  /** Records that a position has reached the front, and returns its turn. */
+  hold(turn: Turn, { revision }: QueuePosition): Turn {
+    this.#held?.add(this.key, revision, turn);
+    return turn.hold(revision);
   }
 
   /** Enqueues the session, or finds its existing position. It replaces a released one that a recovery has revived. */
@@ -110,6 +121,7 @@ export class Queue {
     const { key } = this;
     this.#position = undefined;
     this.#value = copyToBuffer(value);
+    this.#held?.delete(key);
     this.#strays?.use(this.#id, this);
     this.#enqueuing++;
     let response: ResponseWithHeader<TxnResponse>;
@@ -193,6 +205,7 @@ export class Queue {
   }
 
   #startRelease({ key, revision }: QueuePosition): (() => void) | undefined {
+    this.#held?.delete(key, revision);
     this.#revived?.recordRelease(key, revision);
     return this.#strays?.startRelease(keyId(this.#session.space, key), revision);
   }

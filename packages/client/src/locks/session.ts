@@ -1,13 +1,16 @@
 /** A session is a lease that is kept alive. Locks and election candidacies end with it. */
+import { inspect } from 'node:util';
 import { KvError, type KvErrorCode } from '@quorate/proto';
 import { parseCallOptions } from '../calls/call-options.ts';
 import { warnOfMilliseconds } from '../calls/ttl-leases.ts';
 import { type OptionTable, parseOptions } from '../common/check-options.ts';
+import { LeaseLostError } from '../common/errors.ts';
 import { newLeaseId, programName } from '../common/system.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from '../common/time-limits.ts';
 import type { KeepAlive } from '../leases/keep-alive.ts';
 import type { Space } from '../space/space.ts';
 import type { Contender } from './contender.ts';
+import { HeldKeys } from './held-keys.ts';
 import { RevivedKeys } from './revived-keys.ts';
 
 /** Options of {@link Session.open}. The timeout and signal apply only to opening the session. */
@@ -62,6 +65,8 @@ export class Session implements Contender {
   readonly owner: string = programName();
   /** @internal */
   readonly revivedKeys: RevivedKeys;
+  /** @internal */
+  readonly heldKeys: HeldKeys;
   readonly #keepAlive: KeepAlive;
   readonly #done = new AbortController();
 
@@ -69,6 +74,13 @@ export class Session implements Contender {
     this.space = space;
     this.lease = lease;
     this.revivedKeys = new RevivedKeys(this, ttlMs);
+    this.heldKeys = new HeldKeys(this, ttlMs, (key) => {
+      const cause = new Error(
+        `the held key ${inspect(key.toString())} is gone, probably after a restore or a recovery`,
+      );
+      keepAlive.stop();
+      this.#done.abort(new LeaseLostError(lease, 'gone', { cause }));
+    });
     this.#keepAlive = keepAlive;
     const { lost } = keepAlive;
     if (lost.aborted) this.#done.abort(lost.reason);
