@@ -461,6 +461,14 @@ describe('an index on the elements of an array', () => {
     expect([(await posts.find({ tags: 'y' }))?.[0], await posts.reindex()]).toEqual(['b', clean]);
   });
 
+  test('names a dropped index by the path of its array', async () => {
+    const { db } = await setUp();
+    const posts = new Collection<Post>(db, 'users', { indexes: [[each('tags'), 'at']] });
+    await posts.ready();
+    await posts.dropIndex([each('tags'), 'at']);
+    await expect(posts.count({ tags: 'a' })).rejects.toThrow('the index on tags, at of collection "users" was dropped');
+  });
+
   test.each(['unique', 'indexes'])('builds and replaces the largest arrays in 128 operations: %s', async (kind) => {
     const { db } = await setUp();
     const records = tagsOf('r', 70).map((id): [string, Post] => [id, { tags: tagsOf(`${id}-`, id > 'r7' ? 50 : 1) }]);

@@ -45,7 +45,10 @@ export class IndexUnavailableError extends Error {
   readonly fields: readonly string[];
 
   constructor(collection: string, fields: readonly string[], reason: string, options?: { readonly cause?: unknown }) {
-    super(`the index on ${fields.join(', ')} of collection ${JSON.stringify(collection)} ${reason}`, options);
+    super(
+      `the index on ${fields.map(pathOf).join(', ')} of collection ${JSON.stringify(collection)} ${reason}`,
+      options,
+    );
     this.name = 'IndexUnavailableError';
     this.fields = fields;
   }
