@@ -50,6 +50,7 @@ export {
   parseId,
 } from './ids.ts';
 export { type Key, keyFromBytes, keyToBytes, prefixEnd } from './keys.ts';
+export { lockOrder } from './lock-order.ts';
 export { MemoryDisk } from './memory-disk.ts';
 export { openSslReason } from './openssl.ts';
 export { type Problem, Problems } from './problems.ts';

@@ -138,9 +138,10 @@ test('counts all waiters of a lock', needsChromium, async () => {
   const { client, url } = await fixture.shared();
   const { id: lease } = await client.lease.grant(600);
   onTestFinished(async () => void (await client.lease.revoke(lease)));
-  // The last key belongs to another lock, whose name starts with that of the first.
-  const keys = [...numbered('busy/', 120), 'busy/inner/1'].map((key) => `${key}.${lease.toString(16)}`);
-  await client.kv.txn({ success: keys.map((key) => op.put(key, '', { lease })) });
+  const put = (key: string) => op.put(`${key}.${lease.toString(16)}`, '', { lease });
+  await client.kv.txn({ success: numbered('busy/', 120).map(put) });
+  // This key belongs to another lock, which does not wait for the first.
+  await client.kv.txn({ success: [put('busy/inner/1')] });
   const { page } = await fixture.open(url, 'locks');
   expect(await page.getByText(/^lock, .+ waiting$/).innerText()).toBe('lock, 119 waiting');
 });

@@ -3,7 +3,7 @@
  * kept current by one watch, so the next holder needs no request to learn that it is at the front.
  * An event costs the same however many calls wait.
  */
-import { Deferred, debugAssert } from '@quorate/base';
+import { Deferred, debugAssert, lockOrder } from '@quorate/base';
 import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from '../calls/api.ts';
 import type { CallOptions } from '../calls/call-options.ts';
@@ -92,9 +92,7 @@ export class LockWaiters {
     // The read decides these waits even if the cluster was restored to an older revision.
     const newest = [...this.#waiters.values()].reduce((max, { revision }) => Math.max(max, revision), 0);
     const { kvs, header } = await this.#space.kv.get(this.#prefix, { prefix: true }, call);
-    // The key of a nested lock is ahead of this lock's key with the same revision.
-    const isNested = ({ key }: KeyValue): number => Number(key.includes('/', this.#prefix.length));
-    kvs.sort((a, b) => a.createRevision - b.createRevision || isNested(b) - isNested(a));
+    kvs.sort(lockOrder(this.#prefix.length));
     this.#queue = new LinkedMap();
     for (const kv of kvs) this.#queue.set(idOf(kv.key), kv);
     this.#revision = header.revision;

@@ -10,18 +10,19 @@ export function announce(text: string): void {
 }
 
 export function Notices(): VNode {
-  const [text, setText] = useState('');
+  // Each notice is a new object, so that a repeated text restarts the timer.
+  const [notice, setNotice] = useState<{ readonly text: string }>();
   useEffect(() => {
-    show = setText;
+    show = (text) => setNotice({ text });
   }, []);
   useEffect(() => {
-    if (text === '') return undefined;
-    const timer = setTimeout(() => setText(''), shownMs);
+    if (notice === undefined) return undefined;
+    const timer = setTimeout(() => setNotice(undefined), shownMs);
     return () => clearTimeout(timer);
-  }, [text]);
+  }, [notice]);
   return (
     <div class="notices" role="status">
-      {text !== '' && <p>{text}</p>}
+      {notice?.text && <p>{notice.text}</p>}
     </div>
   );
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { fromBase64, toBase64 } from '../text/bytes.ts';
-import { queuesMax, waitQueuesOf } from './leases.ts';
+import { findLeaseId, queuesMax, waitQueuesOf } from './leases.ts';
 
 function queuesOf(keysByLease: Record<string, string[]>) {
   const leases = Object.entries(keysByLease).map(([id, keys]) => ({ id, keys, left: 10, granted: 10 }));
@@ -21,6 +21,27 @@ test('marks the contenders whose lease has other locks', async () => {
     ['b', true],
     ['c', false],
     ['d', true, true],
+  ]);
+});
+
+test('puts the key of a nested lock ahead of one with the same revision', async () => {
+  const [outer] = await queuesOf({ 1: ['order/1'], 2: ['order/7/2'] });
+  expect(outer!.contenders.map(({ version, isForeign }) => [version.key, isForeign])).toEqual([
+    ['order/7/2', true],
+    ['order/1', false],
+  ]);
+  expect(outer!.waiterCount).toBe(1);
+});
+
+test('finds a lease by its hex ID, and otherwise by its decimal ID', () => {
+  const find = (text: string): string | undefined => findLeaseId(['10', '16', '255'], text);
+  expect(['ff', ' 0x00FF ', '10', '255', 'fe', 'text'].map(find)).toEqual([
+    '255',
+    '255',
+    '16',
+    '255',
+    undefined,
+    undefined,
   ]);
 });
 

@@ -1,6 +1,7 @@
 /** Reads leases with their keys, and finds the locks and elections among those keys. */
+import { lockOrder } from '@quorate/recipes/browser';
 import { call, isDenied } from '../api/gateway.ts';
-import { type LeaseResponse, numberOf } from '../api/messages.ts';
+import { idText, type LeaseResponse, numberOf } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange } from '../text/bytes.ts';
 import type { RangeReader } from './children.ts';
 import { type Version, versionOf } from './version.ts';
@@ -18,6 +19,15 @@ export interface Lease {
 export async function leaseIds(signal: AbortSignal): Promise<readonly string[]> {
   const { leases = [] } = await call<{ leases?: readonly { ID: string }[] }>('lease/leases', {}, { signal });
   return leases.map(({ ID }) => ID);
+}
+
+/** Finds an ID by its hex form, as the page and kvctl print it, or else by the decimal form that a client logs. */
+export function findLeaseId(ids: readonly string[], text: string): string | undefined {
+  const digits = text
+    .trim()
+    .toLowerCase()
+    .replace(/^(?:0x)?0*/, '');
+  return ids.find((id) => idText(id) === digits) ?? ids.find((id) => id === digits);
 }
 
 /** Returns the remaining TTL of a lease in seconds, or -1 if the lease does not exist. */
@@ -61,9 +71,11 @@ export interface Contender {
   readonly others: readonly ByteString[];
   /** True if other holders or waiters depend on the same lease. */
   readonly sharesLease: boolean;
+  /** True for a holder whose key is under the name, but belongs to a longer name or is an ordinary key. */
+  readonly isForeign?: boolean;
 }
 
-/** A lock or an election. Each contender has a key under its name, and the oldest key wins. */
+/** A lock or an election. The oldest key under its name holds it, even if that key belongs to a longer name. */
 export interface WaitQueue {
   readonly name: ByteString;
   /** The holder, followed by the waiters in order. */
@@ -85,7 +97,7 @@ export function isProcessName(value: ByteString): boolean {
 }
 
 export function isElection({ contenders }: Pick<WaitQueue, 'contenders'>): boolean {
-  return contenders.some(({ version: { value } }) => value !== '' && !isProcessName(value));
+  return contenders.some(({ version: { value }, isForeign }) => !isForeign && value !== '' && !isProcessName(value));
 }
 
 /** Maximum number of locks and elections to read. One lease may have a thousand. */
@@ -106,19 +118,24 @@ export async function waitQueuesOf(leases: readonly Lease[], readRange: RangeRea
   const queues: WaitQueue[] = [];
   for (const name of [...names].toSorted().slice(0, queuesMax)) {
     const read = async (options: object): Promise<{ versions: readonly Version[]; more: boolean }> => {
-      const { kvs = [], more = false } = await readRange({
-        ...prefixRange(`${name}/`),
-        serializable: true,
-        ...options,
-      });
-      // The range may include other keys, such as those of a lock with a longer name.
-      return { versions: kvs.map(versionOf).filter(({ key, lease }) => contendedName(key, lease) === name), more };
+      const range = { ...prefixRange(`${name}/`), serializable: true, ...options };
+      const { kvs = [], more = false } = await readRange(range);
+      const versions = kvs.map(versionOf).map((version) => ({ ...version, createRevision: version.created }));
+      return { versions: versions.sort(lockOrder(name.length + 1)), more };
     };
+    const isOwn = ({ key, lease }: Version): boolean => contendedName(key, lease) === name;
     const listed = await read({ limit: listedMax, sort_target: 'CREATE', sort_order: 'ASCEND' });
-    if (listed.versions.length === 0) continue;
     const all = listed.more ? await read({ limit: countedMax, keys_only: true }) : listed;
-    const contenders = listed.versions.map((version) => ({ version, ...(byId.get(version.lease) ?? unknownUsage) }));
-    const waiterCount = Math.max(all.versions.length, contenders.length) - 1;
+    const [holder] = listed.versions;
+    if (holder === undefined || !(all.more || all.versions.some(isOwn))) continue;
+    // A lock with a longer name does not wait for this one.
+    const isWaiter = (version: Version): boolean => version.key !== holder.key && isOwn(version);
+    const contenders = [holder, ...listed.versions.filter(isWaiter)].map((version) => ({
+      version,
+      isForeign: !isOwn(version),
+      ...(byId.get(version.lease) ?? unknownUsage),
+    }));
+    const waiterCount = Math.max(all.versions.filter(isWaiter).length, contenders.length - 1);
     queues.push({ name, contenders, waiterCount, isLowerBound: all.more });
   }
   return queues;

@@ -105,6 +105,8 @@ export interface ListedJob extends JobRecord {
   readonly entry?: PlainTxn['unchanged'][number];
   /** The worker of an active job. */
   readonly worker?: string;
+  /** True if that worker has crashed or lost its lease, and no other has recovered the job yet. */
+  readonly isInterrupted?: boolean;
   /** When the attempt of an active job started. The records of 0.12.0 and earlier lack it. */
   readonly startedAtMs?: number | undefined;
   readonly completion?: Completion;
@@ -219,7 +221,9 @@ export async function readJobs(
     if (entry === undefined || job === undefined) return undefined;
     const listed = { ...job, entry: { key, modRevision: numberOf(kv.mod_revision) } };
     if (!('worker' in entry)) return { ...listed, readyAtMs: entry.atMicros / 1_000 };
-    return { ...listed, worker: entry.worker, startedAtMs: decodeClaimedAtMs(toLossyText(fromBase64(kv.value))) };
+    const [worker] = await readRanges([{ key: queue.encode(keys.worker(entry.worker)), count_only: true }], signal);
+    const startedAtMs = decodeClaimedAtMs(toLossyText(fromBase64(kv.value)));
+    return { ...listed, worker: entry.worker, isInterrupted: numberOf(worker?.count) === 0, startedAtMs };
   });
   const items = (await Promise.all(jobs)).filter((job) => job !== undefined);
   return { items, next: more ? `${fromBase64(kvs.at(-1)!.key)}\0` : undefined };

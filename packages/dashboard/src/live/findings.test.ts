@@ -27,6 +27,10 @@ function snapshot(lines: readonly string[], status: Partial<Snapshot['status']> 
 }
 
 const down = (id: number): string => `etcd_network_active_peers{Local="1",Remote="${id}"} 0`;
+const used = (id: number, bytes: number): string => `quorate_peer_store_in_use_bytes{To="${id}"} ${bytes}`;
+const alarm = 'etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"} 1';
+const commands = (given: Snapshot): unknown[][] =>
+  findingsOf(given).map(({ steps }) => steps.map(({ command }) => command));
 const titles = (given: Snapshot): string[] => findingsOf(given).map(({ level, title }) => `${level}: ${title}`);
 
 test('reports nothing for a healthy cluster', () => {
@@ -34,7 +38,7 @@ test('reports nothing for a healthy cluster', () => {
 });
 
 test('lists the steps and commands that free space in a full database', () => {
-  const full = snapshot(['etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"} 1']);
+  const full = snapshot([alarm, used(3, 99)], { dbSizeInUse: '90' });
   expect(titles(full)).toEqual(['error: Writes are rejected: the database on m3 is full']);
   const { steps, reason } = findingsOf(full)[0]!;
   expect(steps.map(({ action }) => action)).toEqual([
@@ -48,7 +52,7 @@ test('lists the steps and commands that free space in a full database', () => {
   expect(steps.map(({ isSpaceShown }) => isSpaceShown)).toEqual([true, ...Array(5)]);
   expect(steps.at(-2)?.command).toBe('kvctl defrag --cluster');
   expect(steps.map(({ command }) => command)).toContain('kvctl compaction 70 --physical');
-  expect(reason).toContain('m1 uses 50 B of 100 B.');
+  expect(reason).toContain('m1 uses 90 B of 100 B; m3 uses 99 B.');
   expect(titles(snapshot([], { dbSizeInUse: '85' }))).toEqual([
     'warning: The database on m1 is 85% full: writes are rejected at 100%',
   ]);
@@ -63,13 +67,46 @@ test('advises deleting keys only if current keys use most of the space', () => {
 });
 
 test('reports whether one, some or all members are full', () => {
-  const alarm = 'etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"} 1';
-  const used = (id: number, bytes: number): string => `quorate_peer_store_in_use_bytes{To="${id}"} ${bytes}`;
   const title = (own: number, second: number): string | undefined =>
     titles(snapshot([alarm, used(2, second), used(3, 99)], { dbSizeInUse: String(own) }))[0];
   expect(title(50, 50)).toBe('error: Writes are rejected: the database on m3 is full');
   expect(title(50, 98)).toBe('error: Writes are rejected: the database is full on m2 and m3');
   expect(title(97, 98)).toBe('error: Writes are rejected: the database is full on all members');
+});
+
+test('advises only defragmenting the members that are much larger than one that has caught up', () => {
+  const uneven = snapshot([used(2, 99), used(3, 85)], { dbSizeInUse: '19' });
+  expect(titles(uneven)).toEqual(['warning: The database on m2 is 99% full: writes are rejected at 100%']);
+  const { steps } = findingsOf(uneven)[0]!;
+  expect(steps).toEqual([{ text: expect.stringMatching(/^Defragment m2 and m3,/), command: 'kvctl defrag --cluster' }]);
+  const lagging = snapshot([used(2, 5), 'quorate_peer_behind_entries{To="2"} 9000', used(3, 0)], { dbSizeInUse: '90' });
+  expect(commands(lagging)[0]).toContain('kvctl compaction 70 --physical');
+});
+
+test('starts with defragmentation once the history is compacted', () => {
+  const compacted = snapshot([alarm, 'etcd_debugging_mvcc_compact_revision 70'], { dbSizeInUse: '99' });
+  expect(commands(compacted)[0]![0]).toBe('kvctl defrag --cluster');
+});
+
+test('advises disarming first once no member is full', () => {
+  expect(commands(snapshot([alarm, used(3, 19)], { dbSizeInUse: '19' }))).toEqual([['kvctl alarm disarm']]);
+  expect(titles(snapshot([alarm, used(3, 85)], { dbSizeInUse: '84' }))).toEqual([
+    'error: Writes are rejected: there is free space, but the NOSPACE alarm is still active',
+    'warning: The database on m3 is 85% full: writes are rejected at 100%',
+  ]);
+});
+
+test('claims no quorum while a leader outlasts it', () => {
+  expect(titles(snapshot([down(2), down(3)], { leader: '1' }))).toEqual(['error: m1 cannot reach a quorum']);
+});
+
+test('does not call the new learner of a fleet unreachable', () => {
+  const withLearner = (lines: string[]): Snapshot => ({
+    ...snapshot(lines),
+    members: [...members, { ID: '4', name: 'm4', isLearner: true }],
+  });
+  expect(titles(withLearner(['quorate_fleet_seats 3']))).toEqual([]);
+  expect(titles(withLearner([]))).toEqual(['warning: m4 is unreachable']);
 });
 
 test('names the unreachable members when quorum is lost', () => {

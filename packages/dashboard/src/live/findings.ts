@@ -4,9 +4,9 @@
  */
 import { idText } from '../api/messages.ts';
 import { count, counted, size, span } from '../text/format.ts';
-import { type MemberStatus, memberStatuses, ownName, votesOf } from './members.ts';
+import { hasQuorum, type MemberStatus, memberStatuses, ownName, votesOf } from './members.ts';
 import type { Snapshot } from './snapshot.ts';
-import { spaceOf } from './statistics.ts';
+import { compactedRevision, spaceOf } from './statistics.ts';
 
 export interface Finding {
   /** Identifies the problem while its title changes. Default: the title. */
@@ -38,9 +38,9 @@ const dayS = 86_400;
 export function findingsOf(snapshot: Snapshot): readonly Finding[] {
   const members = memberStatuses(snapshot);
   return [
-    ...leaderless(snapshot, members),
-    ...alarms(snapshot, members),
-    ...nearlyFull(snapshot, members),
+    ...quorumless(snapshot, members),
+    ...corruption(snapshot, members),
+    ...spaceFindings(snapshot, members),
     ...unreachable(snapshot, members),
     ...hostWarnings(snapshot, ownName(members)),
   ];
@@ -61,16 +61,20 @@ export function alarmsOf(
   return found;
 }
 
-function leaderless({ status }: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
-  if (idText(status.leader) !== '0') return [];
-  if (status.isLearner) {
+function quorumless(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
+  if (hasQuorum(snapshot, members)) return [];
+  const hasLeader = idText(snapshot.status.leader) !== '0';
+  if (snapshot.status.isLearner) {
+    if (hasLeader) return [];
     const reason = 'It receives no changes, so its keys may be stale.';
     const steps = [{ text: 'Open the dashboard of a voting member to check the cluster.' }];
     return [{ level: 'warning', title: 'This learner has no leader', reason, steps }];
   }
   const { all, needed, reached } = votesOf(members);
   const down = members.filter(({ isConnected, member }) => !isConnected && !member.isLearner).map(({ name }) => name);
-  const title = 'Writes are failing: the cluster has no leader';
+  const title = hasLeader
+    ? `${ownName(members)} cannot reach a quorum`
+    : 'Writes are failing: the cluster has no leader';
   if (reached >= needed) {
     const reason = `${ownName(members)} can reach ${reached} of ${all} voting members, which is a quorum.`;
     return [{ level: 'error', title, reason, steps: [{ text: 'An election is in progress. Wait a few seconds.' }] }];
@@ -90,29 +94,13 @@ function leaderless({ status }: Snapshot, members: readonly MemberStatus[]): rea
   ];
 }
 
-function alarms(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
-  const found = alarmsOf(snapshot, members);
-  const [full, corrupt] = [found.get('NOSPACE'), found.get('CORRUPT')];
-  const findings: Finding[] = [];
-  if (full !== undefined) {
-    findings.push({
-      id: 'space',
-      level: 'error',
-      title: `Writes are rejected: ${fullText(full, snapshot, members)}`,
-      reason: `A write exceeded the space quota and raised the NOSPACE alarm. ${spaceText(snapshot, members)} Reads and deletes still work.`,
-      steps: [
-        ...freeSpaceSteps(snapshot),
-        {
-          text: 'If the alarm is still active, disarm it. This applies to all members.',
-          command: 'kvctl alarm disarm',
-          action: 'disarm',
-        },
-      ],
-      otherwise: largerQuota,
-    });
-  }
-  if (corrupt !== undefined) {
-    findings.push({
+const disarmStep: Step = { text: 'Disarm the alarm.', command: 'kvctl alarm disarm', action: 'disarm' };
+
+function corruption(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
+  const corrupt = alarmsOf(snapshot, members).get('CORRUPT');
+  if (corrupt === undefined) return [];
+  return [
+    {
       level: 'error',
       title: `Writes are rejected: the data on ${listed(corrupt)} differs from the other members`,
       reason: 'A consistency check raised the CORRUPT alarm. Reads and watches still work.',
@@ -125,28 +113,54 @@ function alarms(snapshot: Snapshot, members: readonly MemberStatus[]): readonly 
           text: 'Restart that member once with this additional flag, so that it copies the data from the others. Keep its data directory.',
           command: '--rebuild-store=yes',
         },
-        { text: 'Disarm the alarm.', command: 'kvctl alarm disarm', action: 'disarm' },
+        disarmStep,
       ],
-    });
+    },
+  ];
+}
+
+/** A member counts as full from this share of its quota, because a large write may no longer fit. */
+const fullShare = 0.95;
+const nearlyFullShare = 0.8;
+/** A member under load is always a few entries behind. */
+const caughtUpLagMax = 100;
+
+/**
+ * Judges by the sizes of all members, because any of them raises the alarm for the cluster. Peers do
+ * not report their quotas, so that of the serving member stands for all.
+ */
+function spaceFindings(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
+  const { quotaBytes = Number.POSITIVE_INFINITY } = spaceOf(snapshot);
+  const above = (share: number): MemberStatus[] =>
+    members.filter(({ usedBytes = 0 }) => usedBytes >= share * quotaBytes);
+  const [full, nearlyFull] = [above(fullShare), above(nearlyFullShare)];
+  const alarmed = alarmsOf(snapshot, members).get('NOSPACE');
+  const usage = spaceText(snapshot, members);
+  const largestBytes = Math.max(...members.map(({ usedBytes = 0 }) => usedBytes));
+  const steps = freeSpaceSteps(snapshot, members, nearlyFull, largestBytes);
+  if (alarmed !== undefined && full.length > 0) {
+    const title = `Writes are rejected: ${fullText(full, members)}`;
+    const reason = `A write exceeded the space quota and raised the NOSPACE alarm. ${usage} Reads and deletes still work.`;
+    return [{ id: 'space', level: 'error', title, reason, steps: [...steps, disarmStep], otherwise: largerQuota }];
+  }
+  const findings: Finding[] = [];
+  if (alarmed !== undefined) {
+    const title = 'Writes are rejected: there is free space, but the NOSPACE alarm is still active';
+    const reason = `${usage} If the alarm returns, check the quota of ${listed(alarmed)}, which raised it.`;
+    findings.push({ level: 'error', title, reason, steps: [disarmStep] });
+  }
+  if (nearlyFull.length > 0) {
+    const { name } = nearlyFull.find(({ usedBytes }) => usedBytes === largestBytes)!;
+    const title = `The database on ${name} is ${Math.floor((100 * largestBytes) / quotaBytes)}% full: writes are rejected at 100%`;
+    findings.push({ id: 'space', level: 'warning', title, reason: usage, steps, otherwise: largerQuota });
   }
   return findings;
 }
 
-/**
- * A member counts as full from this share of its quota, because a large write may no longer fit.
- */
-const fullShare = 0.95;
-
-/** Names the full members. Only the first to fill up raises the alarm, so usage is checked too. */
-function fullText(alarmed: readonly string[], snapshot: Snapshot, members: readonly MemberStatus[]): string {
-  const { quotaBytes = Number.POSITIVE_INFINITY } = spaceOf(snapshot);
-  const isFull = ({ usedBytes = 0 }: MemberStatus): boolean => usedBytes >= fullShare * quotaBytes;
-  const others = members.filter((status) => isFull(status) && !alarmed.includes(status.name));
-  const names = [...alarmed, ...others.map(({ name }) => name)].toSorted();
+function fullText(full: readonly MemberStatus[], members: readonly MemberStatus[]): string {
+  const names = full.map(({ name }) => name);
   if (names.length === 1) return `the database on ${names[0]} is full`;
-  return names.length === members.length && !snapshot.status.isLearner
-    ? 'the database is full on all members'
-    : `the database is full on ${listed(names)}`;
+  return `the database is full on ${names.length === members.length ? 'all members' : listed(names)}`;
 }
 
 function spaceText(snapshot: Snapshot, members: readonly MemberStatus[]): string {
@@ -161,51 +175,48 @@ function spaceText(snapshot: Snapshot, members: readonly MemberStatus[]): string
 
 const largerQuota: Step = { text: 'restart all members with a larger', command: '--quota-backend-bytes' };
 
-function freeSpaceSteps(snapshot: Snapshot): readonly Step[] {
-  const { revision = '0' } = snapshot.status.header;
+/** Returns the steps that `nearlyFull` still need, starting with the next one. */
+function freeSpaceSteps(
+  snapshot: Snapshot,
+  members: readonly MemberStatus[],
+  nearlyFull: readonly MemberStatus[],
+  largestBytes: number,
+): readonly Step[] {
+  const hasOwn = nearlyFull.some(({ isOwn }) => isOwn);
+  const defragmentation = (lead: string): Step => ({
+    text:
+      `${lead} ${listed(nearlyFull.map(({ name }) => name))}, because partly empty pages count against the quota. ` +
+      (hasOwn && members.length > 1 ? 'The button defragments only this member, and the command all of them. ' : '') +
+      'On Windows, stop each member and pass --data-dir instead of --cluster.',
+    command: 'kvctl defrag --cluster',
+    ...(hasOwn && { action: 'defragment' }),
+  });
+  // Members that have caught up store the same data, so a much smaller one proves that the data fits.
+  const fits = members.some(
+    ({ lag = 0, usedBytes = largestBytes }) => lag < caughtUpLagMax && usedBytes < nearlyFullShare * largestBytes,
+  );
+  if (fits) return [defragmentation('Defragment')];
+  const revision = Number(snapshot.status.header.revision ?? 0);
   const { usedBytes, historyBytes = 0 } = spaceOf(snapshot);
   const deletion = { text: 'Most of the space is not history. Delete the keys that you no longer need.' };
-  return [
-    { text: 'Find the keys that use the most space, and stop the client that writes them.', isSpaceShown: true },
+  const cleanup = (lead: string): readonly Step[] => [
+    { text: `${lead} the keys that use the most space, and stop the client that writes them.`, isSpaceShown: true },
     {
       text: 'If you may need old versions later, save a snapshot. Compaction discards them.',
       command: 'kvctl snapshot save backup.db',
       action: 'backup',
     },
     ...(historyBytes < usedBytes / 2 ? [deletion] : []),
-    {
-      text: 'Compact the history.',
-      command: `kvctl compaction ${revision} --physical`,
-      action: 'compact',
-    },
-    {
-      text: 'If the database is still nearly full, defragment each member, because partly empty pages count against the quota. The button defragments only this member, and the command all of them. On Windows, stop each member and pass --data-dir instead of --cluster.',
-      command: 'kvctl defrag --cluster',
-      action: 'defragment',
-    },
+    { text: 'Compact the history.', command: `kvctl compaction ${revision} --physical`, action: 'compact' },
   ];
+  return compactedRevision(snapshot) >= revision
+    ? [defragmentation('The history is compacted. Defragment'), ...cleanup('If that does not free enough, find')]
+    : [...cleanup('Find'), defragmentation('If that does not free enough, defragment')];
 }
 
-function nearlyFull(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
-  const { usedBytes, quotaBytes } = spaceOf(snapshot);
-  const hasAlarm = snapshot.metrics.all('etcd_debugging_server_alarms').some(({ value }) => value === 1);
-  if (quotaBytes === undefined || usedBytes < 0.8 * quotaBytes || hasAlarm) return [];
-  const used = Math.floor((100 * usedBytes) / quotaBytes);
-  return [
-    {
-      id: 'space',
-      level: 'warning',
-      title: `The database on ${ownName(members)} is ${used}% full: writes are rejected at 100%`,
-      reason: spaceText(snapshot, members),
-      steps: freeSpaceSteps(snapshot),
-      otherwise: largerQuota,
-    },
-  ];
-}
-
-function unreachable({ status }: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
-  const down = members.filter(({ isConnected }) => !isConnected);
-  if (down.length === 0 || idText(status.leader) === '0') return [];
+function unreachable(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
+  const down = members.filter(({ isConnected, isJoining }) => !isConnected && !isJoining);
+  if (down.length === 0 || !hasQuorum(snapshot, members)) return [];
   const { needed, reached } = votesOf(members);
   const spare = reached - needed;
   return [

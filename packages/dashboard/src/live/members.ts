@@ -1,7 +1,7 @@
 /** The status of each cluster member, as seen by the member that serves the dashboard. */
 import { idText, type Member } from '../api/messages.ts';
 import { marked } from '../text/visible.ts';
-import type { Snapshot } from './snapshot.ts';
+import { isFleet, type Snapshot } from './snapshot.ts';
 
 export interface MemberStatus {
   /** The member ID in hex, as kvctl prints it. */
@@ -13,9 +13,11 @@ export interface MemberStatus {
   readonly isOwn: boolean;
   readonly role: 'leader' | 'follower' | 'learner' | 'unknown';
   readonly isConnected: boolean;
+  /** True for a fleet's new learner until it connects. The leader replaces one that never does. */
+  readonly isJoining: boolean;
   /** Raft entries that the member had not yet applied when it was last probed. */
   readonly lag: number | undefined;
-  /** Bytes in use in its database. */
+  /** Bytes in use in its database when it was last probed. */
   readonly usedBytes: number | undefined;
   readonly version: string | undefined;
   /** Mean round-trip time in seconds. */
@@ -49,7 +51,14 @@ export function votesOf(members: readonly MemberStatus[]): { needed: number; all
   };
 }
 
-function memberStatus(member: Member, { status, metrics }: Snapshot): MemberStatus {
+/** Checks whether a voting member has a leader and reaches a quorum. A leader outlasts its quorum by seconds. */
+export function hasQuorum({ status }: Snapshot, members: readonly MemberStatus[]): boolean {
+  const { needed, reached } = votesOf(members);
+  return idText(status.leader) !== '0' && reached >= needed;
+}
+
+function memberStatus(member: Member, snapshot: Snapshot): MemberStatus {
+  const { status, metrics } = snapshot;
   const id = idText(member.ID);
   const isOwn = member.ID === status.header.member_id;
   const to = { To: id };
@@ -63,10 +72,12 @@ function memberStatus(member: Member, { status, metrics }: Snapshot): MemberStat
     isOwn,
     role: member.isLearner ? 'learner' : roleOf(member, status.leader, isConnected),
     isConnected,
+    isJoining: !isConnected && member.isLearner === true && isFleet(snapshot),
     lag: isOwn
       ? Number(status.raftIndex ?? 0) - Number(status.raftAppliedIndex ?? 0)
       : peerMetric('quorate_peer_behind_entries'),
-    usedBytes: isOwn ? Number(status.dbSizeInUse ?? 0) : peerMetric('quorate_peer_store_in_use_bytes'),
+    // A peer reports 0 until it serves clients.
+    usedBytes: isOwn ? Number(status.dbSizeInUse ?? 0) : peerMetric('quorate_peer_store_in_use_bytes') || undefined,
     version: isOwn
       ? metrics.all('quorate_version')[0]?.labels['version']
       : metrics.all('quorate_peer_version', to).find(({ value }) => value === 1)?.labels['version'],

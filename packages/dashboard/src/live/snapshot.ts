@@ -9,3 +9,8 @@ export interface Snapshot {
   /** A learner does not serve the member list, so there it has only the learner itself. */
   readonly members: readonly Member[];
 }
+
+/** Checks whether the member belongs to a fleet, whose leader manages the membership. */
+export function isFleet({ metrics }: Snapshot): boolean {
+  return metrics.value('quorate_fleet_seats') !== undefined;
+}

@@ -6,9 +6,9 @@ import { useLive } from '../components/hooks.ts';
 import { type Column, Section, Stat, Table, Tag } from '../components/layout.tsx';
 import { Code } from '../components/text.tsx';
 import { alarmsOf, findingsOf, listed, type Step } from '../live/findings.ts';
-import { type MemberStatus, memberStatuses, ownName, votesOf } from '../live/members.ts';
+import { hasQuorum, type MemberStatus, memberStatuses, ownName, votesOf } from '../live/members.ts';
 import { type Change, current } from '../live/poll.ts';
-import type { Snapshot } from '../live/snapshot.ts';
+import { isFleet, type Snapshot } from '../live/snapshot.ts';
 import { spaceOf } from '../live/statistics.ts';
 import { clock, count, short, size, span, time } from '../text/format.ts';
 import { FleetSection } from './fleet.tsx';
@@ -38,7 +38,7 @@ export function ClusterView(): VNode {
       <Section title="Members">
         <Table label="Members" columns={columnsOf(isStale)} rows={members} keyOf={({ id }) => id} />
       </Section>
-      {latest.metrics.value('quorate_fleet_seats') !== undefined && <FleetSection />}
+      {isFleet(latest) && <FleetSection isKnown={!isStale && hasQuorum(latest, members)} />}
       <div class="columns">
         <SpaceSection snapshot={latest} members={members} />
         <LeadersSection leaders={leaders} members={members} snapshot={latest} />
@@ -147,8 +147,9 @@ const columnsOf = (isStale: boolean): readonly Column<MemberStatus>[] => [
   { title: 'Role', cell: ({ role }) => (role === 'leader' ? <b>leader</b> : role) },
   {
     title: 'State',
-    cell: ({ isConnected }) => {
+    cell: ({ isConnected, isJoining }) => {
       if (isStale) return <Tag>unknown</Tag>;
+      if (isJoining) return <Tag>joining</Tag>;
       return isConnected ? <Tag kind="good">connected</Tag> : <Tag kind="error">unreachable</Tag>;
     },
   },

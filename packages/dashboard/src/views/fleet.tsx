@@ -32,13 +32,20 @@ interface FleetStatus {
   readonly replicas?: readonly Replica[];
 }
 
-export function FleetSection(): VNode {
-  const status = useLiveRequest((signal) => call<FleetStatus>('cluster/fleet/status', {}, { signal }), []);
+/** `isKnown`: the serving member responds and has a quorum, without which there is no status. */
+export function FleetSection({ isKnown }: { readonly isKnown: boolean }): VNode {
   return (
     <Section title="Fleet">
-      <Loaded of={status}>{(loaded) => <Fleet status={loaded} />}</Loaded>
+      {isKnown ? <CurrentFleet /> : <p class="empty">The fleet's status is unknown. Do not stop a replica.</p>}
     </Section>
   );
+}
+
+function CurrentFleet(): VNode {
+  const status = useLiveRequest((signal) => call<FleetStatus>('cluster/fleet/status', {}, { signal }), []);
+  // An old status could say that it is safe to stop a replica.
+  const current = status.error === undefined ? status : { ...status, value: undefined, readAt: undefined };
+  return <Loaded of={current}>{(loaded) => <Fleet status={loaded} />}</Loaded>;
 }
 
 function Fleet({ status }: { readonly status: FleetStatus }): VNode {
@@ -85,6 +92,7 @@ const columns: readonly Column<Replica>[] = [
 function State({ replica }: { readonly replica: Replica }): VNode {
   const absentS = Math.round(numberOf(replica.absentMs) / 1_000);
   const state = replica.downReason || 'down';
+  if (replica.isDown && replica.role === 'learner') return <Tag>joining</Tag>;
   if (replica.isDown) return <Tag kind="error">{absentS === 0 ? state : `${state} for ${span(absentS)}`}</Tag>;
   if (replica.secondCluster) return <Tag kind="error">found a second cluster</Tag>;
   if (replica.setAside) return <Tag kind="error">{replica.hasDiverged ? 'diverged data' : 'data'} set aside</Tag>;

@@ -150,7 +150,7 @@ function KeyLease({ id }: { readonly id: string }): VNode {
   const ttl = request.value;
   return (
     <>
-      <a href={urlOf('leases', { id })}>{idText(id)}</a>
+      <a href={urlOf('leases', { id: idText(id) })}>{idText(id)}</a>
       {ttl !== undefined && <span class="muted"> · {ttl < 0 ? 'expired or revoked' : `expires in ${span(ttl)}`}</span>}
     </>
   );

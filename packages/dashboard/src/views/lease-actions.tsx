@@ -42,6 +42,12 @@ function RevocationEffect({ id }: { readonly id: string }): VNode {
               This deletes all keys of the lease, currently {count(keys.length)}. The client that holds the lease loses
               all locks and leadership that depend on it, and may not notice immediately.
             </p>
+            {keys.length > 1 && (
+              <p>
+                The keys may be unrelated: those that a client writes with a <code>ttl</code> share a lease if they
+                expire at about the same time. To remove only one, delete that key instead.
+              </p>
+            )}
             <LeaseKeys keys={keys} first={10} isPlain />
           </>
         );

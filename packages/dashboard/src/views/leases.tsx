@@ -5,7 +5,9 @@ import { ActionButton } from '../components/action.tsx';
 import { type Column, Loaded, Table, Tag } from '../components/layout.tsx';
 import { Pager, usePages } from '../components/pager.tsx';
 import type { Page } from '../keys/children.ts';
-import { type Lease, readLeases } from '../keys/leases.ts';
+import { findLeaseId, type Lease, readLeases } from '../keys/leases.ts';
+import { urlOf } from '../route.ts';
+import { fromText, toLossyText } from '../text/bytes.ts';
 import { count, counted, span } from '../text/format.ts';
 import { revocation } from './lease-actions.tsx';
 import { LeaseKeys } from './lease-keys.tsx';
@@ -14,7 +16,7 @@ import { ScopeNote, type VisibleLeases, visibleLeases } from './visible-leases.t
 const pageSize = 50;
 
 interface LeasesProps {
-  /** The lease ID from the URL. That lease is listed first. */
+  /** The lease ID from the URL, as it was typed. That lease is listed first. */
   readonly selected: string | undefined;
 }
 
@@ -22,6 +24,7 @@ interface LeasePage extends Page<Lease>, Pick<VisibleLeases, 'scope'> {
   /** The number of leases on earlier pages, and on all pages. */
   readonly offset: number;
   readonly total: number;
+  readonly selectedId: string | undefined;
 }
 
 export function LeasesView({ selected }: LeasesProps): VNode {
@@ -31,18 +34,31 @@ export function LeasesView({ selected }: LeasesProps): VNode {
         Keys attached to a lease are deleted when it expires or is revoked. Clients keep their leases alive while they
         run.
       </p>
+      <form key={`search ${selected}`} class="search" onSubmit={search}>
+        <label>
+          Lease ID
+          <input name="lease" defaultValue={toLossyText(selected ?? '')} spellcheck={false} autocomplete="off" />
+        </label>
+        <button type="submit">Find</button>
+      </form>
       <LeaseList key={selected} selected={selected} />
     </>
   );
+}
+
+function search(event: SubmitEvent): void {
+  event.preventDefault();
+  const id = String(new FormData(event.currentTarget as HTMLFormElement).get('lease'));
+  location.hash = urlOf('leases', { id: fromText(id.trim()) || undefined });
 }
 
 function LeaseList({ selected }: LeasesProps): VNode {
   const request = usePages((from, signal) => readPage(selected, from, signal), 5_000);
   return (
     <Loaded of={request}>
-      {({ items, offset, total, scope }) => (
+      {({ items, offset, total, scope, selectedId }) => (
         <section>
-          {selected !== undefined && request.from === undefined && items[0]?.id !== selected && (
+          {selected !== undefined && request.from === undefined && !items.some(({ id }) => id === selectedId) && (
             <p class="muted">The selected lease was not found. It may have expired or been revoked.</p>
           )}
           <Table
@@ -50,7 +66,7 @@ function LeaseList({ selected }: LeasesProps): VNode {
             rows={items}
             keyOf={({ id }) => id}
             empty={scope === 'all' && total === 0 ? 'There are no leases.' : 'No leases were found.'}
-            columns={columnsOf(selected)}
+            columns={columnsOf(selectedId)}
           />
           <Pager of={request}>
             <span>
@@ -70,11 +86,12 @@ async function readPage(
   signal: AbortSignal,
 ): Promise<LeasePage> {
   const { ids: all, scope } = await visibleLeases(signal);
-  const others = all.filter((id) => id !== selected).sort();
-  const ids = others.length < all.length ? [selected!, ...others] : others;
+  const selectedId = selected === undefined ? undefined : findLeaseId(all, selected);
+  const others = all.filter((id) => id !== selectedId).sort();
+  const ids = selectedId === undefined ? others : [selectedId, ...others];
   const offset = from === undefined ? 0 : ids.length - others.filter((id) => id >= from).length;
   const items = await readLeases(ids.slice(offset, offset + pageSize), signal);
-  return { items, next: ids[offset + pageSize], offset, total: ids.length, scope };
+  return { items, next: ids[offset + pageSize], offset, total: ids.length, scope, selectedId };
 }
 
 const columnsOf = (selected: string | undefined): readonly Column<Lease>[] => [

@@ -121,12 +121,13 @@ interface ContenderProps {
 }
 
 function ContenderDetails({ contender, position, isElectionQueue }: ContenderProps): VNode {
-  const { version, lease, others, sharesLease } = contender;
+  const { version, lease, others, sharesLease, isForeign } = contender;
   const state = isElectionQueue ? 'leader' : 'holder';
   return (
     <>
       <Tag kind={position === 0 ? 'good' : 'plain'}>{position === 0 ? state : `waiting, #${position}`}</Tag>
       <div>
+        {isForeign && <div>Every key under this name counts as a holder, so the waiters are blocked by this one.</div>}
         {version.value !== '' && (
           <div>
             {isProcessName(version.value) && 'Host '}
@@ -140,7 +141,7 @@ function ContenderDetails({ contender, position, isElectionQueue }: ContenderPro
             Other keys on this lease: <LeaseKeys keys={others} first={5} />
           </div>
         )}
-        <div>
+        <div hidden={version.lease === '0'}>
           Lease <code>{idText(version.lease)}</code>
           {lease !== undefined && <span class="muted">, expires in {span(lease.left)} unless renewed</span>}
           {sharesLease && <span class="muted">, shared with other holders or waiters</span>}

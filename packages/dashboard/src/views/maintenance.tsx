@@ -4,6 +4,7 @@ import { ActionButton } from '../components/action.tsx';
 import { useLive } from '../components/hooks.ts';
 import { Section, Table } from '../components/layout.tsx';
 import { memberStatuses, ownName } from '../live/members.ts';
+import { isFleet } from '../live/snapshot.ts';
 import { size } from '../text/format.ts';
 import { LearnerNote } from './cluster.tsx';
 import {
@@ -23,6 +24,7 @@ export function MaintenanceView(): VNode {
   if (latest.status.isLearner) return <LearnerNote />;
   const members = memberStatuses(latest);
   const leader = members.find(({ role }) => role === 'leader');
+  const isManual = !isFleet(latest);
   const revision = Number(latest.status.header.revision ?? 0);
   const free = Number(latest.status.dbSize ?? 0) - Number(latest.status.dbSizeInUse ?? 0);
   return (
@@ -47,7 +49,7 @@ export function MaintenanceView(): VNode {
           </li>
         </ul>
       </Section>
-      <Section title="Members" actions={<ActionButton action={addMember(latest.members)} />}>
+      <Section title="Members" actions={isManual && <ActionButton action={addMember(latest.members)} />}>
         <Table
           label="Members"
           rows={members}
@@ -60,17 +62,24 @@ export function MaintenanceView(): VNode {
               title: 'Actions',
               cell: (status) => (
                 <span class="actions">
-                  {status.role === 'learner' && <ActionButton action={promote(status)} isSmall />}
+                  {isManual && status.role === 'learner' && <ActionButton action={promote(status)} isSmall />}
                   {status.role === 'leader' && members.length > 1 && status.isOwn && (
                     <ActionButton action={transferLeadership(members)} isSmall />
                   )}
-                  <ActionButton action={removeMember(status)} isSmall />
+                  {isManual && <ActionButton action={removeMember(status)} isSmall />}
                 </span>
               ),
             },
           ]}
         />
-        <UnstartedMembers members={latest.members} />
+        {isManual ? (
+          <UnstartedMembers members={latest.members} />
+        ) : (
+          <p class="muted">
+            The fleet's leader adds, promotes and removes members. To add a replica, start it with the same{' '}
+            <code>join</code> option. To remove one, call <code>db.leave()</code> in it before you stop it.
+          </p>
+        )}
         {leader !== undefined && !leader.isOwn && (
           <p class="muted">To transfer leadership, open the dashboard of the leader, {leader.name}.</p>
         )}

@@ -15,8 +15,10 @@ interface NewMember {
   readonly clientUrl: string;
 }
 
-/** The members that this page has added, by peer URL. The cluster learns a name and a client URL only at startup. */
-const added = new Map<string, NewMember>();
+/** The cluster learns a name and a client URL only at startup, so the browser keeps them under this key. */
+function storageKey(peerUrls: readonly string[]): string {
+  return `new-member ${peerUrls.join()}`;
+}
 
 export function addMember(members: readonly Member[]): Action {
   return {
@@ -57,7 +59,8 @@ export function addMember(members: readonly Member[]): Action {
       const member = newMemberOf(values);
       const problem = problemOf(member, members);
       if (problem !== undefined) throw new RejectedError(problem);
-      added.set(member.peerUrls.join(), member);
+      // The member may be added even if the request fails.
+      localStorage.setItem(storageKey(member.peerUrls), JSON.stringify(member));
       await call('cluster/member/add', { peerURLs: member.peerUrls, isLearner: values['kind'] === 'learner' });
       return `Added ${member.name}. Start it with the command below the list of members.`;
     },
@@ -71,7 +74,8 @@ export function UnstartedMembers({ members }: { readonly members: readonly Membe
     <>
       {unstarted.map((one) => {
         const peerUrls = one.peerURLs ?? [];
-        const member = added.get(peerUrls.join()) ?? { name: nameOf(one), peerUrls, clientUrl: '' };
+        const stored = localStorage.getItem(storageKey(peerUrls));
+        const member: NewMember = stored === null ? { name: nameOf(one), peerUrls, clientUrl: '' } : JSON.parse(stored);
         return (
           <div key={one.ID} class="spaced">
             <h3>
@@ -132,6 +136,7 @@ function newMemberOf({ name = '', url = '', clientUrl = '' }: Readonly<Record<st
 function problemOf({ name, peerUrls, clientUrl }: NewMember, members: readonly Member[]): string | undefined {
   if (!/^[^,=]+$/.test(name)) return 'the name must not be empty, or contain "," or "="';
   if (members.some((member) => member.name === name)) return 'another member has this name';
+  if (members.some(({ peerURLs }) => peerURLs?.includes(peerUrls[0]!))) return 'another member has this peer URL';
   if (!peerUrls.every(isHostAndPort)) return 'the peer URL must have the form http://host:port or https://host:port';
   if (clientUrl === '' || (isHostAndPort(clientUrl) && !peerUrls.includes(clientUrl))) return undefined;
   return 'the client URL must have the form http://host:port or https://host:port, and differ from the peer URL';

@@ -71,6 +71,9 @@ function Contents({ summary }: { readonly summary: QueueSummary }): VNode {
               <dt>Next run</dt>
               <dd>{nextRunOf(summary)}</dd>
             </dl>
+            {summary.workers > 0 && (
+              <p class="muted">The schedule can be removed once no process declares it or executes a run.</p>
+            )}
             <p class="muted">Run times are shown in your time zone: {timeZone()}</p>
           </Section>
           <Section title="Last outcome">
@@ -169,7 +172,10 @@ function LastOutcome({ outcome }: { readonly outcome: RunOutcome | undefined }):
         </div>
       </header>
       {status === 'completed' && lastError?.atMs && (
-        <p class="muted">An earlier attempt failed at {clock(new Date(lastError.atMs))}:</p>
+        <p class="muted">
+          {attempt > 1 && lastError.atMs >= dueMs ? 'An earlier attempt' : 'An attempt of an earlier run'} failed at{' '}
+          {clock(new Date(lastError.atMs))}:
+        </p>
       )}
       <ErrorMessages error={lastError} />
       <StackTrace error={lastError} />

@@ -135,15 +135,17 @@ function emptyText(state: ListedState, total: number): string {
 }
 
 function statusOf(job: ListedJob, state: ListedState): ComponentChildren {
-  const { readyAtMs, worker, startedAtMs, completion } = job;
+  const { readyAtMs, worker, isInterrupted, startedAtMs, completion } = job;
   const { error, failed } = job.stored;
   if (state === 'completed')
     return completion?.finishedAtMs ? `Completed at ${clock(new Date(completion.finishedAtMs))}` : 'Completed';
   if (worker !== undefined) {
     return (
       <>
-        Running on <Text text={worker} />
-        {startedAtMs !== undefined && ` since ${clock(new Date(startedAtMs))}`}
+        {isInterrupted ? 'Interrupted' : 'Running'} on <Text text={worker} />
+        {isInterrupted
+          ? ', which has lost its lease. The next worker recovers it'
+          : startedAtMs !== undefined && ` since ${clock(new Date(startedAtMs))}`}
       </>
     );
   }

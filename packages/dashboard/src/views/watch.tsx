@@ -17,7 +17,8 @@ export function WatchView(): VNode {
   const submit = (event: Event): void => {
     event.preventDefault();
     if (isOn) stopWatch();
-    else void runWatch();
+    else if (record.events.length === 0 || confirm('Start a new watch and discard the recorded events?'))
+      void runWatch();
   };
   return (
     <>

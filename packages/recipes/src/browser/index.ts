@@ -1,4 +1,5 @@
 /** The stored formats of collections, queues and schedules, for the dashboard. They use no Node.js API. */
+export { lockOrder } from '@quorate/base';
 export {
   type Checkpoint,
   collectionsPrefix,
