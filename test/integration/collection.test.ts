@@ -209,6 +209,14 @@ describe('update', () => {
     expect(await newer.find({ handle: 'h' })).toEqual(['1', { handle: 'h', address: { city: 'Rome', zip: 1 } }]);
   });
 
+  test('removes a stored field that parse returns as a BigInt', async () => {
+    const { db } = await setUp();
+    await new Collection(db, 'c').put('1', { name: 'a', debt: '12', hidden: true });
+    const parse = z.object({ name: z.string(), debt: z.coerce.bigint().optional() });
+    await new Collection(db, 'c', { parse }).update('1', (record) => ({ name: `${record!.name} ${record!.debt}` }));
+    expect(await new Collection(db, 'c').get('1')).toEqual({ name: 'a 12', hidden: true });
+  });
+
   test.each([
     ['unchanged', [{ n: 1 }, { n: 2 }], [{ n: 1 }, { n: 2 }], [0, 1]],
     ['moved', [{ n: 1 }, { n: 2 }], [{ n: 3 }, { n: 2 }, { n: 1 }], [undefined, 1, 0]],
