@@ -168,6 +168,15 @@ export const client: readonly Bug[] = [
       to: 'new Semaphore(2)',
     },
   ]),
+  ...bugsIn('packages/client/src/locks/held-keys.ts', 'packages/client/src/locks/held-keys.test.ts', [
+    {
+      id: 'lost-lock-key-goes-unnoticed',
+      violates: 'safety',
+      fault: 'A session keeps a lock whose key a restore has lost, while another session acquires it.',
+      from: 'return !mayBeRecovered(seen, now);',
+      to: 'return true;',
+    },
+  ]),
   ...bugsIn('packages/client/src/locks/stray-keys.ts', mutexTest, [
     {
       id: 'sweep-deletes-held-lock',

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { Election } from './election.ts';
 import { Mutex } from './mutex.ts';
@@ -8,8 +8,16 @@ const ttlMs = 6_000;
 
 async function setup() {
   const cluster = new MiniCluster();
-  const session = await Session.open(cluster.client().namespace('app/'), { ttl: ttlMs / 1_000 });
+  const session = await Session.open(cluster.client({ endpoints: ['a:1'] }).namespace('app/'), { ttl: ttlMs / 1_000 });
   return { cluster, clock: cluster.clock, session };
+}
+
+/** Continues from `revision`. The clients reach the recovered cluster over new connections. */
+function recover(cluster: MiniCluster, revision: number): void {
+  cluster.recover(revision);
+  const { behavior } = cluster.network;
+  behavior.set('a:1', 'refused');
+  cluster.clock.after(ttlMs / 3 + 10, () => behavior.set('a:1', 'serves'));
 }
 
 /** Each acquires a position, and returns a function that tells whether it is held. */
@@ -39,8 +47,8 @@ test.for(Object.entries(holders))('loses the session if a recovery loses its hel
   await clock.run(ttlMs);
   expect(isHeld()).toBe(true);
 
-  cluster.recover(revision);
-  await clock.run(ttlMs / 3 + 100);
+  recover(cluster, revision);
+  await clock.run(ttlMs / 2);
 
   expect(isHeld()).toBe(false);
   expect(session.done.reason).toMatchObject({ name: 'LeaseLostError', kind: 'gone', lease: session.lease });
@@ -54,7 +62,7 @@ test('keeps the session if a recovery keeps the held key, and loses only a relea
   await released.lock();
   await released.unlock();
 
-  cluster.recover(revision);
+  recover(cluster, revision);
   await clock.run(2 * ttlMs);
 
   expect(isHeld()).toBe(true);
@@ -74,4 +82,79 @@ test('keeps the session and its other locks if a client deletes an old key', asy
   await clock.run(ttlMs);
 
   expect(isHeld()).toBe(true);
+});
+
+test.for(Object.entries(holders))('keeps the session if a compaction follows a deletion: %s', async ([, hold]) => {
+  const { cluster, clock, session } = await setup();
+  const other = new Mutex(session, 'other');
+  await other.lock();
+  await hold(session);
+
+  await session.space.kv.delete('name/', { prefix: true });
+  cluster.compact();
+  await clock.run(2 * ttlMs);
+
+  expect(other.isHeld).toBe(true);
+});
+
+test.for(['a higher revision', 'a replaced store'])('notices a recovery without a dial by %s', async (sign) => {
+  const { cluster, clock, session } = await setup();
+  const { kv } = session.space;
+  const { revision } = cluster;
+  await holders.mutex(session);
+
+  cluster.recover(revision);
+  if (sign === 'a replaced store') vi.spyOn(kv.storeReplacement, 'atMs', 'get').mockReturnValue(5);
+  const txn = kv.txn.bind(kv);
+  vi.spyOn(kv, 'txn').mockImplementation(async (...args) => {
+    const response = await txn(...args);
+    if (sign === 'a higher revision') Object.assign(response.responses[0]!.responseRange!.header!, { revision: 1e9 });
+    return response;
+  });
+  await clock.run(ttlMs / 3 + 100);
+
+  expect(session.done.reason).toMatchObject({ name: 'LeaseLostError' });
+});
+
+test.for([0, 5])('notices a restore without a bump, after %i new writes', async (writeCount) => {
+  const { cluster, clock, session } = await setup();
+  const { revision } = cluster;
+  await holders.mutex(session);
+
+  cluster.rollBack(revision);
+  for (let i = 0; i < writeCount; i++) cluster.put('data', 'new');
+  await clock.run(ttlMs / 3 + 100);
+
+  expect(session.done.reason).toMatchObject({ name: 'LeaseLostError' });
+});
+
+test('keeps a session that resumes the leadership of another lease', async () => {
+  const { clock, session } = await setup();
+  const previous = new Election(await Session.open(session.space), 'name');
+  await previous.campaign('leader');
+
+  const election = Election.resume(session, 'name', previous.position!);
+  await election.proclaim('resumed');
+  await clock.run(2 * ttlMs);
+
+  expect(election.isLeader).toBe(true);
+});
+
+test('deposes a leader that campaigns again after a recovery has lost its key', async () => {
+  const { cluster, clock, session } = await setup();
+  const successor = new Election(await Session.open(cluster.client().namespace('app/')), 'name');
+  const { revision } = cluster;
+  const election = new Election(session, 'name');
+  await election.campaign('first');
+  cluster.rollBack(revision);
+  cluster.put('data', 'new');
+  await successor.campaign('second');
+
+  const campaign = election.campaign('again').catch((error: unknown) => error);
+  await clock.run(100);
+  expect([election.isLeader, successor.isLeader]).toEqual([false, true]);
+  await clock.run(ttlMs / 3);
+
+  expect(session.done.reason).toMatchObject({ name: 'LeaseLostError' });
+  expect(await campaign).toBe(session.done.reason);
 });

@@ -102,18 +102,18 @@ export class Queue {
   }
 
   /** Records that the session already has a position, and returns its turn. A remote client's lease has none. */
-  resume({ revision }: QueuePosition): Turn | undefined {
+  resume(position: QueuePosition): Turn | undefined {
     if (this.#strays === undefined) return undefined;
     this.#strays.use(this.#id, this);
-    const turn = Turn.resume(this.#session, this.key, revision);
-    if (turn !== undefined) this.#held?.add(this.key, revision, turn);
+    const turn = Turn.resume(this.#session, this.key, position.revision);
+    if (turn !== undefined) this.#held?.add(position, turn, position.revision);
     return turn;
   }
 
-  /** Records that a position has reached the front, and returns its turn. */
-  hold(turn: Turn, { revision }: QueuePosition): Turn {
-    this.#held?.add(this.key, revision, turn);
-    return turn.hold(revision);
+  /** Records that a position was at the front in the response with `header`, and returns its turn. */
+  hold(turn: Turn, position: QueuePosition, header: ResponseHeader): Turn {
+    this.#held?.add(position, turn, header.revision);
+    return turn.hold(position.revision);
   }
 
   /** Enqueues the session, or finds its existing position. It replaces a released one that a recovery has revived. */
@@ -121,7 +121,6 @@ export class Queue {
     const { key } = this;
     this.#position = undefined;
     this.#value = copyToBuffer(value);
-    this.#held?.delete(key);
     this.#strays?.use(this.#id, this);
     this.#enqueuing++;
     let response: ResponseWithHeader<TxnResponse>;
