@@ -8,29 +8,20 @@
  */
 import { type Key, keyFromBytes, sleep, unreferenced } from '@quorate/base';
 import { KvError } from '@quorate/proto';
+import { mayBeRecovered, type Observation, observe } from '../space/recovery-signs.ts';
 import { TxnBatcher } from '../space/txn-batcher.ts';
 import type { Contender } from './contender.ts';
 import type { Turn } from './key-turns.ts';
-import type { QueuePosition } from './lock-queue.ts';
 
 interface HeldKey {
   readonly key: Buffer;
   readonly createRevision: number;
   readonly turn: Turn;
   /** When the key was last known to exist. */
-  seen: Checkpoint;
-}
-
-/** A revision, and the state of the client's connections when it was read. */
-interface Checkpoint {
-  readonly revision: number;
-  readonly dialCount: number;
-  readonly storeReplacedAtMs: number;
+  seen: Observation;
 }
 
 const timeoutMs = 5_000;
-/** A recovery raises the revision by more than this, unless the operator chooses the bump. */
-const revisionJumpMin = 1_000_000;
 
 export class HeldKeys {
   readonly #session: Contender;
@@ -46,12 +37,12 @@ export class HeldKeys {
     this.#onLost = onLost;
   }
 
-  /** Starts checking a position that existed at `seenRevision`. */
-  add({ key, revision: createRevision }: QueuePosition, turn: Turn, seenRevision: number): void {
+  /** Starts checking a key that existed at `seenRevision`. */
+  add(key: Buffer, createRevision: number, turn: Turn, seenRevision: number): void {
     const id = keyFromBytes(key);
     const known = this.#held.get(id);
     if (known?.createRevision === createRevision && known.turn === turn) return;
-    this.#held.set(id, { key, createRevision, turn, seen: this.#checkpoint(seenRevision) });
+    this.#held.set(id, { key, createRevision, turn, seen: observe(this.#session.space, seenRevision) });
     if (!this.#isChecking) void this.#checkPeriodically();
   }
 
@@ -77,7 +68,7 @@ export class HeldKeys {
   async #check(held: HeldKey, batcher: TxnBatcher): Promise<void> {
     const { key, createRevision } = held;
     const { kvs, header } = await batcher.get(key, { timeoutMs });
-    const now = this.#checkpoint(header!.revision);
+    const now = observe(this.#session.space, header!.revision);
     if (kvs[0]?.createRevision === createRevision) {
       held.seen = now;
       return;
@@ -88,7 +79,7 @@ export class HeldKeys {
     if (!wasDeleted && !held.turn.isOver) this.#onLost(key);
   }
 
-  async #wasDeleted({ key, createRevision, seen }: HeldKey, now: Checkpoint): Promise<boolean> {
+  async #wasDeleted({ key, createRevision, seen }: HeldKey, now: Observation): Promise<boolean> {
     const { space, done: signal } = this.#session;
     try {
       const { kvs } = await space.kv.get(key, { revision: seen.revision }, { timeoutMs, signal });
@@ -99,15 +90,4 @@ export class HeldKeys {
       throw error;
     }
   }
-
-  #checkpoint(revision: number): Checkpoint {
-    const { dialCount, atMs } = this.#session.space.kv.storeReplacement;
-    return { revision, dialCount, storeReplacedAtMs: atMs };
-  }
-}
-
-/** The responses in a batch have no cluster ID or Raft term to compare. */
-function mayBeRecovered(before: Checkpoint, now: Checkpoint): boolean {
-  const hasReconnected = now.dialCount !== before.dialCount || now.storeReplacedAtMs !== before.storeReplacedAtMs;
-  return hasReconnected || now.revision - before.revision >= revisionJumpMin;
 }
