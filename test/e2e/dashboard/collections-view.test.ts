@@ -34,6 +34,7 @@ test('finds a record by an indexed field, and opens it in the editor', needsChro
   await dashboard.visit('Collections');
   await page.getByRole('link', { name: 'accounts' }).click();
   expect(await find(page, { by: 'email (unique)', values: { email: 'bob@example.com' } })).toEqual(['bob']);
+  expect(await page.locator(':focus').allInnerTexts()).toEqual(['Find']);
 
   await recordsOf(page).getByRole('link').click();
   const detail = page.getByRole('region', { name: 'Selected key' });

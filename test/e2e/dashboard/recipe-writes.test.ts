@@ -1,5 +1,6 @@
 /** Tests in Chromium that no action of the dashboard corrupts the data of a collection or a queue. */
 
+import { scaled, testSeed } from '@quorate/base/testing';
 import fc from 'fast-check';
 import type { Locator, Page } from 'playwright-core';
 import { Collection, each } from 'quorate/collection';
@@ -71,8 +72,9 @@ class Records {
     return confirm(this.#page, detail(this.#page), 'Delete key');
   }
 
-  async deleteAll(count: number): Promise<string | undefined> {
-    await this.#open('');
+  /** Deletes all records, through a prefix that lacks the last `omitted` characters of theirs. */
+  async deleteAll(count: number, omitted = 0): Promise<string | undefined> {
+    await this.#open('', this.#prefix.slice(0, this.#prefix.length - omitted));
     return confirm(this.#page, this.#page, `Delete ${count} ${count === 1 ? 'key' : 'keys'}`);
   }
 
@@ -84,10 +86,10 @@ class Records {
   }
 
   /** Leaves the view first, so that nothing of the previous action is still shown. */
-  async #open(query: string): Promise<void> {
+  async #open(query: string, prefix = this.#prefix): Promise<void> {
     await this.#dashboard.go('watch');
     await this.#page.getByRole('heading', { name: 'Watch', level: 1 }).waitFor();
-    await this.#dashboard.go(`keys?prefix=${this.#prefix}${query}`);
+    await this.#dashboard.go(`keys?prefix=${prefix}${query}`);
   }
 }
 
@@ -112,6 +114,7 @@ test("edits, adds, deletes and restores a collection's records as a writer would
   expect(await records.restore('bob')).toMatch(/^Failed: records "cy" and "bob"/);
   expect(await records.delete('cy')).toBeUndefined();
   expect(await records.restore('bob')).toBeUndefined();
+  expect(await dashboard.page.locator(':focus').allInnerTexts()).toEqual(['collection/users/records/bob']);
   expect(await ownerOf('bob@example.com')).toEqual(['bob']);
   expect(await users.reindex()).toEqual(intact);
   expect(await records.deleteAll(2)).toBeUndefined();
@@ -148,7 +151,8 @@ test('maintains namespaced indexes through random actions', { ...needsChromium, 
   ];
   const steps = fc.record({
     id: fc.constantFrom('1', '2', '3/4', '5'),
-    action: fc.constantFrom('write', 'write', 'delete', 'restore'),
+    action: fc.constantFrom('write', 'write', 'write', 'delete', 'restore', 'restore', 'deleteAll'),
+    omitted: fc.nat('ecords/'.length),
     user: fc.record({
       email: fc.constantFrom(...emails),
       team: fc.constantFrom(...teams),
@@ -159,7 +163,21 @@ test('maintains namespaced indexes through random actions', { ...needsChromium, 
   const model = new Map<string, User>();
   const firstVersions = new Map<string, User>();
   const outcomes = new Set<string>();
-  for (const { id, action: wanted, user } of fc.sample(steps, { seed: 17, numRuns: 16 })) {
+  const actions = ['add', 'edit', 'delete', 'restore', 'deleteAll', 'duplicate'];
+  let stepCount = 0;
+  // Whatever the seed, the run continues until it has had every outcome.
+  for (const { id, action: wanted, user, omitted } of fc.sample(steps, {
+    seed: testSeed(17),
+    numRuns: scaled(16) + 300,
+  })) {
+    if (stepCount++ >= scaled(16) && outcomes.size === actions.length) break;
+    expect(await users.reindex()).toEqual(intact);
+    if (wanted === 'deleteAll' && model.size > 0) {
+      expect(await records.deleteAll(model.size, omitted)).toBeUndefined();
+      model.clear();
+      outcomes.add(wanted);
+      continue;
+    }
     const first = firstVersions.get(id);
     const canRestore = first !== undefined && JSON.stringify(first) !== JSON.stringify(model.get(id));
     const isPossible = wanted === 'delete' ? model.has(id) : wanted === 'restore' && canRestore;
@@ -174,7 +192,7 @@ test('maintains namespaced indexes through random actions', { ...needsChromium, 
     else model.set(id, next);
     firstVersions.set(id, first ?? user);
   }
-  expect(outcomes).toEqual(new Set(['add', 'edit', 'delete', 'restore', 'duplicate']));
+  expect(outcomes).toEqual(new Set(actions));
 
   const where = (matches: (user: User) => boolean): Map<string, User> =>
     new Map([...model].filter(([, user]) => matches(user)).map(([id, user]) => [id, { ...user }]));
@@ -197,6 +215,15 @@ test("leads from a collection's internal keys to its page, and adds none", needs
   expect(await page.getByRole('button', { name: /^(Edit|Delete)/ }).count()).toBe(0);
   expect(await dashboard.accessibilityViolations()).toEqual([]);
   expect(await new Records(dashboard, 'collection/inner/index/').add('x', 1)).toMatch(/^Failed: a collection manages/);
+});
+
+test("tells a queue from an application's keys with similar names", needsChromium, async () => {
+  const { client, url } = await fixture.shared();
+  await new Queue<string>(client.namespace('staging'), 'mail').add('real');
+  await client.kv.put('queue/builds/job/1', '{"commit":"abc"}');
+  const dashboard = await fixture.open(url, 'keys?prefix=stagingqueue/mail/job/');
+  await dashboard.page.getByText('This prefix cannot be deleted, because a queue manages').waitFor();
+  expect(await new Records(dashboard, 'queue/builds/job/').edit('1', { commit: 'def' })).toBeUndefined();
 });
 
 test('frees the space of jobs and records in a full store, and leaves no phantom', needsChromium, async () => {

@@ -1,7 +1,7 @@
 /** Finds the records of a collection by an index or by id, and opens them as keys. */
 import { decodeRow, type Index, isEach, pathOf } from '@quorate/recipes/browser';
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { RejectedError } from '../api/outcome.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
 import { Loaded } from '../components/layout.tsx';
@@ -32,12 +32,12 @@ export function Records({ summary, query }: { readonly summary: CollectionSummar
   const input = inputOf(query);
   const url = urlOf(collection, input);
   return (
-    <div key={url}>
+    <>
       <SearchForm summary={summary} initial={input} />
       <KeyPanes selected={query['key']} back={url}>
-        <Results summary={summary} input={input} selected={query['key']} />
+        <Results key={url} summary={summary} input={input} selected={query['key']} />
       </KeyPanes>
-    </div>
+    </>
   );
 }
 
@@ -69,6 +69,8 @@ function valuesOf({ index, texts, bound }: Input): unknown[] {
 
 function SearchForm({ summary, initial }: { readonly summary: CollectionSummary; readonly initial: Input }): VNode {
   const [input, setInput] = useState(initial);
+  // Replacing the form for each search would drop the focus.
+  useLayoutEffect(() => setInput(initial), [urlOf(summary.collection, initial)]);
   const index = summary.indexes.find(({ id }) => id === input.index);
   const labels = index?.fields.map(pathOf) ?? ['ID starts with'];
   const texts = labels.map((_, i) => input.texts[i] ?? '');

@@ -41,10 +41,11 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
     // The editor and the search form keep the focus.
     if (!document.activeElement?.matches('textarea, input, select')) heading.current?.focus();
   }, []);
+  const focusHeading = (): void => heading.current?.focus();
   const endEdit = (next: 'value' | 'history'): void => {
     setEditCount(editCount + 1);
     show(next);
-    heading.current?.focus();
+    focusHeading();
   };
   return (
     <section class="detail" aria-label="Selected key">
@@ -54,7 +55,7 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
       <h2 ref={heading} tabIndex={-1}>
         <Key bytes={name} max={2_000} />
       </h2>
-      <OwnerNote owner={owner} />
+      <OwnerNote owner={owner} lead="Read-only here" />
       <Loaded of={now}>
         {({ found, latest }) => (
           <>
@@ -72,9 +73,11 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
               {isNow && isOffered && found !== undefined && (
                 <ActionButton action={deletion(found)} onDone={() => endEdit('history')} />
               )}
-              {!isNow && isOffered && found !== undefined && <RestoreButton version={found} current={latest} />}
+              {!isNow && isOffered && found !== undefined && (
+                <RestoreButton version={found} current={latest} onRestored={focusHeading} />
+              )}
             </div>
-            {part === 'history' && <KeyHistory name={name} canRestore={isOffered} />}
+            {part === 'history' && <KeyHistory name={name} onRestored={isOffered ? focusHeading : undefined} />}
             {part === 'value' && !isNow && <p class="past">As of {stateText(at)}:</p>}
             {part === 'value' &&
               (found === undefined ? (

@@ -15,10 +15,11 @@ import { ValueDiff } from './value-diff.tsx';
 
 interface HistoryProps {
   readonly name: ByteString;
-  readonly canRestore: boolean;
+  /** Undefined if versions cannot be restored. */
+  readonly onRestored: (() => void) | undefined;
 }
 
-export function KeyHistory({ name, canRestore }: HistoryProps): VNode {
+export function KeyHistory({ name, onRestored }: HistoryProps): VNode {
   const { latest } = useLive();
   const compacted = Math.max(0, latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0);
   const known = useRef<History | undefined>(undefined);
@@ -37,7 +38,7 @@ export function KeyHistory({ name, canRestore }: HistoryProps): VNode {
   return (
     <Loaded of={history}>
       {(newest) => {
-        const common = { current: newest.changes[0]?.version, canRestore, onOlder: setUpTo };
+        const common = { current: newest.changes[0]?.version, onRestored, onOlder: setUpTo };
         if (upTo === undefined) return <Changes history={newest} {...common} />;
         return (
           <>
@@ -59,19 +60,21 @@ interface RestoreProps {
   readonly version: Version;
   /** The key's latest version; undefined if it is deleted. */
   readonly current: Version | undefined;
+  /** Moves the focus, because the button then disappears. */
+  readonly onRestored: () => void;
   readonly isSmall?: boolean;
 }
 
 /** Offers to restore a version, unless the key already has its value. */
-export function RestoreButton({ version, current, isSmall = false }: RestoreProps): VNode | null {
+export function RestoreButton({ version, current, onRestored, isSmall = false }: RestoreProps): VNode | null {
   return version.value === current?.value ? null : (
-    <ActionButton action={restoration(version, current)} isSmall={isSmall} />
+    <ActionButton action={restoration(version, current)} onDone={onRestored} isSmall={isSmall} />
   );
 }
 
 const shownFirst = 20;
 
-interface ChangesProps extends Pick<RestoreProps, 'current'>, Pick<HistoryProps, 'canRestore'> {
+interface ChangesProps extends Pick<RestoreProps, 'current'>, Pick<HistoryProps, 'onRestored'> {
   readonly history: History;
   readonly onOlder: (upTo: number) => void;
 }
@@ -125,9 +128,9 @@ function stepsOf(changes: readonly Change[]): Step[] {
   return steps;
 }
 
-type EntryProps = Step & Pick<ChangesProps, 'current' | 'canRestore'>;
+type EntryProps = Step & Pick<ChangesProps, 'current' | 'onRestored'>;
 
-function Entry({ change: { revision, version }, before, rewrites, current, canRestore }: EntryProps): VNode {
+function Entry({ change: { revision, version }, before, rewrites, current, onRestored }: EntryProps): VNode {
   const [isWhole, setWhole] = useState(false);
   const old = before?.version;
   return (
@@ -150,7 +153,7 @@ function Entry({ change: { revision, version }, before, rewrites, current, canRe
                 Full value ({size(version.value.length)})
               </button>
             )}
-            {canRestore && <RestoreButton version={version} current={current} isSmall />}
+            {onRestored && <RestoreButton {...{ version, current, onRestored }} isSmall />}
           </div>
         </>
       )}

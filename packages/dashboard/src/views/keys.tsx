@@ -86,7 +86,7 @@ function Listing({ filter, selected }: ListingProps): VNode {
         <span role="status">{total.value !== undefined && counted(total.value, 'key')}</span>
         <span class="actions">{at === '' && isPermitted && <ActionButton action={creation(prefix)} isSmall />}</span>
       </p>
-      <OwnerNote owner={owner} />
+      <OwnerNote owner={owner} lead="This prefix cannot be deleted" />
       <Loaded of={first}>
         {({ list, next }) => {
           const base = baseOf(prefix, separator);

@@ -1,8 +1,8 @@
 /** Decides whether to offer the raw writes of a key or a prefix, and leads to a recipe's own page instead. */
 import type { VNode } from 'preact';
 import { useRequest, useSession } from '../components/hooks.ts';
-import { type Owner, ownerOf, ownerReasons, type Target } from '../keys/owners.ts';
-import { readStored } from '../keys/version.ts';
+import { type Owner, ownerReasons, type Target } from '../keys/owners.ts';
+import { readOwner } from '../keys/version.ts';
 import { collectionUrl } from './collection-url.ts';
 import { mayWrite } from './permissions.ts';
 import { queueUrl } from './queue-url.ts';
@@ -22,18 +22,18 @@ export function useWriteAccess(target: Target): WriteAccess {
     () =>
       Promise.all([
         user === undefined || mayWrite(user, target).catch(() => true),
-        ownerOf(target, readStored).catch(() => undefined),
+        readOwner(target).catch(() => undefined),
       ]),
     [user, target.path, target.isPrefix],
   );
   return { isPermitted, owner, isOffered: isPermitted && owner === undefined };
 }
 
-export function OwnerNote({ owner }: Pick<WriteAccess, 'owner'>): VNode | null {
+export function OwnerNote({ owner, lead }: Pick<WriteAccess, 'owner'> & { readonly lead: string }): VNode | null {
   if (owner === undefined) return null;
   return (
     <p class="hint">
-      Read-only here, because {ownerReasons[owner.recipe]}.{' '}
+      {lead}, because {ownerReasons[owner.recipe]}.{' '}
       {owner.recipe === 'collection' && <a href={collectionUrl(owner.root)}>Open the collection</a>}
       {owner.recipe === 'queue' && <a href={queueUrl(owner.queue)}>Open the queue</a>}
     </p>
