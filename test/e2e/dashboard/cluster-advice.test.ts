@@ -80,6 +80,24 @@ test('starts with the next step, and advises only disarming once the space is fr
   await page.getByText(healthy).waitFor();
 });
 
+test('warns about current keys, but not about history that is compacted automatically', needsChromium, async () => {
+  const { client, url } = await fixture.start(1, [...smallQuota, '--auto-compaction-on-nospace']);
+  const fill = async (keyOf: (i: number) => string): Promise<number> => {
+    for (let i = 0; ; i++) {
+      const { header } = await client.kv.put(keyOf(i), Buffer.alloc(50_000));
+      await client.maintenance.defragment();
+      const { dbSizeInUse, dbSizeQuota } = await client.maintenance.status();
+      if (dbSizeInUse > 0.82 * dbSizeQuota) return header.revision;
+    }
+  };
+  const revision = await fill(() => 'rewritten');
+  const { page } = await fixture.open(url);
+  await expectText(page.locator('.findings'), new RegExp(healthy));
+  await client.kv.compact(revision, { physical: true });
+  await fill((i) => `kept/${i}`);
+  await expectText(page.locator('.findings'), /The database on m1 is \d+% full/);
+});
+
 test('shows a caller that waits for a nested lock as a waiter', needsChromium, async () => {
   const { client, url } = await fixture.shared();
   const [acquired, released] = [new Deferred<void>(), new Deferred<void>()];

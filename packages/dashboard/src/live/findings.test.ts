@@ -88,6 +88,33 @@ test('starts with defragmentation once the history is compacted', () => {
   expect(commands(compacted)[0]![0]).toBe('kvctl defrag --cluster');
 });
 
+test('starts with defragmentation although clients have written since the compaction', () => {
+  const next = (historyBytes: number): unknown => {
+    const lines = ['etcd_debugging_mvcc_compact_revision 60', `quorate_history_size_in_bytes ${historyBytes}`];
+    return commands(snapshot(lines, { dbSizeInUse: '90' }))[0]![0];
+  };
+  expect([next(1), next(30)]).toEqual(['kvctl defrag --cluster', undefined]);
+});
+
+test('advises defragmenting a learner offline, and does not wait for that to disarm', () => {
+  const withLearner = (lines: string[]): Snapshot => ({
+    ...snapshot(['etcd_network_active_peers{Local="1",Remote="4"} 1', used(4, 99), ...lines]),
+    members: [...members, { ID: '4', name: 'm4', isLearner: true }],
+  });
+  expect(commands(withLearner([alarm]))).toEqual([['kvctl alarm disarm'], ['kvctl defrag --data-dir DIR']]);
+  expect(commands(withLearner(['quorate_fleet_seats 3']))).toEqual([]);
+});
+
+test("refers a full learner's page to a voting member, because a learner rejects every step", () => {
+  const stepsOf = (lines: string[]): unknown =>
+    findingsOf({
+      ...snapshot(lines, { isLearner: true, dbSizeInUse: '99' }),
+      members: [{ ID: '1', isLearner: true }],
+    }).map(({ steps }) => steps);
+  const referral = [[{ text: expect.stringContaining('Open the dashboard of a voting member') }]];
+  expect([stepsOf([]), stepsOf([alarm])]).toEqual([referral, referral]);
+});
+
 test('advises disarming first once no member is full', () => {
   expect(commands(snapshot([alarm, used(3, 19)], { dbSizeInUse: '19' }))).toEqual([['kvctl alarm disarm']]);
   expect(titles(snapshot([alarm, used(3, 85)], { dbSizeInUse: '84' }))).toEqual([

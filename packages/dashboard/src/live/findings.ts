@@ -5,7 +5,7 @@
 import { idText } from '../api/messages.ts';
 import { count, counted, size, span } from '../text/format.ts';
 import { hasQuorum, type MemberStatus, memberStatuses, ownName, votesOf } from './members.ts';
-import type { Snapshot } from './snapshot.ts';
+import { isFleet, type Snapshot } from './snapshot.ts';
 import { compactedRevision, spaceOf } from './statistics.ts';
 
 export interface Finding {
@@ -61,14 +61,15 @@ export function alarmsOf(
   return found;
 }
 
+const voterStep: Step = { text: 'Open the dashboard of a voting member to check the cluster.' };
+
 function quorumless(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
   if (hasQuorum(snapshot, members)) return [];
   const hasLeader = idText(snapshot.status.leader) !== '0';
   if (snapshot.status.isLearner) {
     if (hasLeader) return [];
     const reason = 'It receives no changes, so its keys may be stale.';
-    const steps = [{ text: 'Open the dashboard of a voting member to check the cluster.' }];
-    return [{ level: 'warning', title: 'This learner has no leader', reason, steps }];
+    return [{ level: 'warning', title: 'This learner has no leader', reason, steps: [voterStep] }];
   }
   const { all, needed, reached } = votesOf(members);
   const down = members.filter(({ isConnected, member }) => !isConnected && !member.isLearner).map(({ name }) => name);
@@ -122,24 +123,31 @@ function corruption(snapshot: Snapshot, members: readonly MemberStatus[]): reado
 /** A member counts as full from this share of its quota, because a large write may no longer fit. */
 const fullShare = 0.95;
 const nearlyFullShare = 0.8;
+/** Compacting less than this share of the space in use does not make a full member writable. */
+const littleHistoryShare = 1 - fullShare;
 /** A member under load is always a few entries behind. */
 const caughtUpLagMax = 100;
 
 /**
- * Judges by the sizes of all members, because any of them raises the alarm for the cluster. Peers do
+ * Judges by the sizes of all voters, because any of them raises the alarm for the cluster. Peers do
  * not report their quotas, so that of the serving member stands for all.
  */
 function spaceFindings(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
-  const { quotaBytes = Number.POSITIVE_INFINITY } = spaceOf(snapshot);
-  const above = (share: number): MemberStatus[] =>
-    members.filter(({ usedBytes = 0 }) => usedBytes >= share * quotaBytes);
-  const [full, nearlyFull] = [above(fullShare), above(nearlyFullShare)];
+  const { quotaBytes = Number.POSITIVE_INFINITY, historyBytes = 0 } = spaceOf(snapshot);
   const alarmed = alarmsOf(snapshot, members).get('NOSPACE');
   const usage = spaceText(snapshot, members);
-  const largestBytes = Math.max(...members.map(({ usedBytes = 0 }) => usedBytes));
+  if (alarmed !== undefined && snapshot.status.isLearner)
+    return [{ level: 'error', title: 'Writes are rejected: NOSPACE is active', reason: usage, steps: [voterStep] }];
+  // History is no risk where the members compact it before they reject a write.
+  const isAutomatic = alarmed === undefined && snapshot.metrics.value('quorate_auto_compaction_on_nospace') === 1;
+  const above = (share: number, some: readonly MemberStatus[]): MemberStatus[] =>
+    some.filter(({ usedBytes = 0 }) => usedBytes - (isAutomatic ? historyBytes : 0) >= share * quotaBytes);
+  const voters = members.filter(({ role }) => role !== 'learner');
+  const [full, nearlyFull] = [above(fullShare, voters), above(nearlyFullShare, voters)];
+  const largestBytes = Math.max(...voters.map(({ usedBytes = 0 }) => usedBytes));
   const steps = freeSpaceSteps(snapshot, members, nearlyFull, largestBytes);
   if (alarmed !== undefined && full.length > 0) {
-    const title = `Writes are rejected: ${fullText(full, members)}`;
+    const title = `Writes are rejected: ${fullText(full, voters)}`;
     const reason = `A write exceeded the space quota and raised the NOSPACE alarm. ${usage} Reads and deletes still work.`;
     return [{ id: 'space', level: 'error', title, reason, steps: [...steps, disarmStep], otherwise: largerQuota }];
   }
@@ -153,6 +161,13 @@ function spaceFindings(snapshot: Snapshot, members: readonly MemberStatus[]): re
     const { name } = nearlyFull.find(({ usedBytes }) => usedBytes === largestBytes)!;
     const title = `The database on ${name} is ${Math.floor((100 * largestBytes) / quotaBytes)}% full: writes are rejected at 100%`;
     findings.push({ id: 'space', level: 'warning', title, reason: usage, steps, otherwise: largerQuota });
+  } else if (!isFleet(snapshot)) {
+    // A learner raises no alarm and serves no defragmentation. A fleet soon promotes it, which changes both.
+    for (const { name } of above(nearlyFullShare, members)) {
+      const title = `The database on the learner ${name} is nearly full`;
+      const next = snapshot.status.isLearner ? voterStep : offlineDefragmentation;
+      findings.push({ level: 'warning', title, reason: usage, steps: [next] });
+    }
   }
   return findings;
 }
@@ -172,6 +187,11 @@ function spaceText(snapshot: Snapshot, members: readonly MemberStatus[]): string
   );
   return `${[`${ownName(members)} uses ${size(usedBytes)}${quota}${history}`, ...others].join('; ')}.`;
 }
+
+const offlineDefragmentation: Step = {
+  text: 'Before you promote it, stop it, defragment its data directory, and start it again.',
+  command: 'kvctl defrag --data-dir DIR',
+};
 
 const largerQuota: Step = { text: 'restart all members with a larger', command: '--quota-backend-bytes' };
 
@@ -209,7 +229,9 @@ function freeSpaceSteps(
     ...(historyBytes < usedBytes / 2 ? [deletion] : []),
     { text: 'Compact the history.', command: `kvctl compaction ${revision} --physical`, action: 'compact' },
   ];
-  return compactedRevision(snapshot) >= revision
+  // Clients may have written since the compaction.
+  const compacted = compactedRevision(snapshot);
+  return compacted >= revision || (compacted > 0 && historyBytes < littleHistoryShare * usedBytes)
     ? [defragmentation('The history is compacted. Defragment'), ...cleanup('If that does not free enough, find')]
     : [...cleanup('Find'), defragmentation('If that does not free enough, defragment')];
 }

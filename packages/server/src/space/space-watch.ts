@@ -81,6 +81,8 @@ export class SpaceWatch {
       help: 'Quota usage level: 0 below 80%, 1 from 80%, 2 from 90%, 3 when the quota is exhausted.',
     });
     this.#gauge.set(0);
+    const help = 'Whether the member compacts its history instead of rejecting writes: 1 or 0.';
+    options.meter.gauge({ name: 'quorate_auto_compaction_on_nospace', help }).set(Number(options.compactsOnNoSpace));
     this.#report = { pressure: 'none', inUseBytes: 0, quotaBytes: options.quota.limitBytes, run: '' };
   }
 
