@@ -95,7 +95,10 @@ describe('the shared lease', () => {
     expect(await lock.release()).toMatchObject({ status: 'fulfilled' });
     expect(names()).toEqual(['other', 'lock']);
     cluster.fault = () => 'none';
-    await clock.run(6_000);
+    // The periodic search for keys without a user would find it only later.
+    await clock.run(1_000);
+    expect(names()).toEqual(['other']);
+    await clock.run(5_000);
     expect([names(), other.isHeld()]).toEqual([['other'], true]);
     await other.release();
     expect([cluster.leases.size, clock.timerCount]).toEqual([0, 0]);
