@@ -87,7 +87,9 @@ async function renewal(prefix: string): Promise<number> {
   });
 }
 
-describe('the output of kvctl', { ...needs('Linux', process.platform === 'linux'), timeout: 180_000 }, () => {
+const needsPipes = process.platform === 'linux' ? needs('mkfifo') : needs('Linux', false);
+
+describe('the output of kvctl', { ...needsPipes, timeout: 180_000 }, () => {
   test.each([
     ['lock', ['lock', 'warned', '--', 'sh', '-c', 'sleep 1000 &'], 'stderr', 'holding the lock until'],
     ['lock without a command', ['lock', 'held'], 'stdout', 'held/'],

@@ -9,10 +9,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import { needs, optional, scaled } from '@quorate/base/testing';
+import { needs, scaled } from '@quorate/base/testing';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { StoreProcess } from '../../support/embedded/store-process.ts';
 import { root } from '../../support/root.ts';
+import { needsMounts } from '../../support/storage/mounted-disk.ts';
 import { SmallVolume } from '../../support/storage/small-volume.ts';
 import { previousRelease, releasedBuild } from '../../support/upgrades/released.ts';
 
@@ -110,7 +111,7 @@ async function run(libraries: readonly string[], volume?: SmallVolume): Promise<
   expect(readers.map(({ stderr }) => stderr)).toEqual(['', '', '']);
 }
 
-test('on a disk that is sometimes full', { ...optional('root', process.getuid?.() === 0), timeout }, async () => {
+test('on a disk that is sometimes full', { ...needsMounts('ext4'), timeout }, async () => {
   const volume = await SmallVolume.mount('ext4');
   onTestFinished(() => volume.unmount());
   await run(['quorate'], volume);

@@ -62,7 +62,7 @@ function armAndAbandon(name: string) {
 
 test(
   'no signal makes the holder disarm or close the device',
-  needs('Linux', process.platform === 'linux'),
+  process.platform === 'linux' ? needs('mkfifo') : needs('Linux', false),
   async () => {
     const { reader, holder, exited, disarm } = armAndAbandon('signaled');
     // The shell sets its traps in order, and 64 is the last.
