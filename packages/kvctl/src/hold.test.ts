@@ -71,6 +71,9 @@ function taken(onRenewal?: Renew): FakeCluster {
 
 const names = (requests: readonly RecordedRequest[]): string[] => requests.map(({ path }) => path.replace(/^.*\//, ''));
 
+/** The requests before an interruption. The clock jumps ahead while the key is held, so the session checks it once. */
+const untilHeld = ['LeaseGrant', 'Txn', 'Range', 'Txn'];
+
 function requestsOf<T>(requests: readonly RecordedRequest[], path: string, codec: Codec<T>): T[] {
   return requests.filter((one) => one.path === path).map(({ request }) => codec.decode(request));
 }
@@ -101,9 +104,10 @@ describe('lock', () => {
   test('acquires and prints the lock, then releases it and revokes its lease on a signal', async () => {
     const { code, stdout, stderr, requests } = await interrupted(cluster(), 'lock name');
     expect([code, stdout, stderr]).toEqual([0, 'name/abc\nv\n', '']);
-    expect(names(requests)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
-    const [take, give] = requestsOf(requests, txn.path, TxnRequest);
+    expect(names(requests)).toEqual([...untilHeld, 'Txn', 'LeaseRevoke']);
+    const [take, check, give] = requestsOf(requests, txn.path, TxnRequest);
     expect(take!.success[0]!.requestPut).toMatchObject({ key: ownKey(requests) });
+    expect(check!.success[0]!.requestRange).toMatchObject({ key: ownKey(requests) });
     expect(give!.success[0]!.requestDeleteRange).toMatchObject({ key: ownKey(requests) });
   });
 
@@ -157,7 +161,7 @@ describe('lock', () => {
       },
     });
     expect(outcome).toMatchObject({ code, stderr: `Error: ${text}\n` });
-    expect(events).toEqual(['LeaseGrant', 'Txn', 'Range', name, 'exit', 'Txn', 'LeaseRevoke']);
+    expect(events).toEqual([...untilHeld, name, 'exit', 'Txn', 'LeaseRevoke']);
   });
 
   test('stops waiting for the lock on a signal', async () => {
@@ -230,7 +234,7 @@ describe('elect', () => {
   test('campaigns, leads until a signal, and resigns', async () => {
     const { code, stdout, requests } = await interrupted(cluster(), 'elect name v -w simple');
     expect([code, stdout]).toEqual([0, 'name/abc\nv\n']);
-    expect(names(requests)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
+    expect(names(requests)).toEqual([...untilHeld, 'Txn', 'LeaseRevoke']);
     expect(requestsOf(requests, txn.path, TxnRequest)[0]!.success[0]!.requestPut).toMatchObject({
       key: ownKey(requests),
       value: Buffer.from('v'),
