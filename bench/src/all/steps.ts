@@ -11,7 +11,10 @@ export interface Step {
 /** The steps of the README come first, and then those of the user manual. */
 export const steps: Readonly<Record<StepName, Step>> = {
   sweep: {
-    commands: ['sweep --published --rounds 5 --seconds 0.25 --warm-up 2'],
+    commands: [
+      'sweep embedded --published --rounds 5 --seconds 0.25 --warm-up 2',
+      'sweep collection --published --rounds 5 --seconds 0.5 --warm-up 4',
+    ],
     smoke: '--keys 10000 --rounds 1 --seconds 0.05 --warm-up 0.05',
   },
   callers: { commands: ['callers --warm-up 1'], smoke: '--workloads put-100,jobs --turns 1 --warm-up 0.1' },

@@ -34,12 +34,12 @@ const jsonLines: readonly Line[] = [
   ['`putAll` of 1,000 keys', 'putAll 1,000 existing keys', smallKeyCount],
 ];
 
-/** `keyCount` counts records here, each of which has three keys. */
-const collectionLines: readonly Line[] = [smallKeyCount, largeKeyCount].flatMap((records): Line[] => [
-  [`\`find\` by a unique field, ${count(records)} records`, 'find by a unique field', records],
-  [`page of 20, ${count(records)} records`, 'page of 20', records],
-  [`insert, 32 callers, ${count(records)} records`, 'insert, 32 callers', records],
-]);
+/** The count is that of the records, each of which has three keys. */
+const collectionLines: readonly Line[] = [
+  ['`find` by a unique field', 'find by a unique field', smallKeyCount],
+  ['page of 20', 'page of 20', smallKeyCount],
+  ['insert, 32 callers', 'insert, 32 callers', smallKeyCount],
+];
 
 const columns = new Map<Setup, string>([
   ['owner', 'owner'],

@@ -7,6 +7,7 @@ import { openStore, type Store } from './embedded-stores.ts';
 interface Loaded {
   readonly store: Store;
   readonly data: Data;
+  hasReadAllKeys?: boolean;
 }
 
 /** Reads come first, because writes change the order of the rows on disk, and add keys. */
@@ -112,7 +113,17 @@ function hotGet(call: string, among: number, get: Get): RepeatedRow<Loaded> {
 }
 
 function anyGet(call: string, get: Get): RepeatedRow<Loaded> {
-  return { name: `${call}, any key`, call: ({ store, data }) => get(store, data.key()), check: checkFound };
+  const name = `${call}, any key`;
+  return { name, setUp: readAllKeys, call: ({ store, data }) => get(store, data.key()), check: checkFound };
+}
+
+/** The first read of a row faults its page in, and a warm-up of seconds reaches only a part of a large store. */
+async function readAllKeys(loaded: Loaded): Promise<void> {
+  if (loaded.hasReadAllKeys) return;
+  const { store, data } = loaded;
+  for (let at = 0; at < data.keys.length; at += 100)
+    await Promise.all(data.keys.slice(at, at + 100).map((key) => store.get(key)));
+  loaded.hasReadAllKeys = true;
 }
 
 function checkFound(value: unknown): void {
