@@ -26,3 +26,15 @@ test('time passes during a delay that is smaller than the precision of the clock
   await scheduler.run(1_001);
   expect(firedMs).toBeGreaterThan(1_000);
 });
+
+test('a timer that is almost due when the host is suspended waits without spinning', async () => {
+  const scheduler = new Scheduler();
+  const host = new HostClock(scheduler);
+  let firedMs = 0;
+  host.forProcess((run) => run).after(100.001, () => (firedMs = scheduler.nowMs));
+  scheduler.after(100, () => host.suspend());
+  scheduler.after(200, () => host.resume());
+  await scheduler.run(1_000);
+  expect(firedMs).toBeCloseTo(200, 1);
+  expect(scheduler.eventCount).toBeLessThan(200);
+});

@@ -78,7 +78,8 @@ export class HostClock {
       // A paused process can cancel a timer that is already due.
       if (isCanceled) return;
       if (this.#hasDrifted && this.nowMs < dueMs) {
-        timer = this.#schedule(dueMs - this.nowMs, fire);
+        // A stopped clock gets no closer, so a timer that is almost due must not poll it in tiny steps.
+        timer = this.#schedule(Math.max(dueMs - this.nowMs, this.isSuspended ? 1 : 0), fire);
         return;
       }
       if (pending !== undefined) timers.delete(pending);
