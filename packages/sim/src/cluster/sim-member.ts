@@ -239,7 +239,9 @@ export class SimMember {
     const rebuildStore = this.volume.defect === 'rebuilding' ? 'yes' : config.rebuildStore;
     startMember({ ...config, rebuildStore }, this.#runtime(simProcess, memory)).then(
       (member) => {
-        if (simProcess.alive) this.#options.truth.started(this.name, member.state.store.currentRevision);
+        // A member that is installing a snapshot has no store. It gets the revision of the sender.
+        if (simProcess.alive && member.isServing)
+          this.#options.truth.started(this.name, member.state.store.currentRevision);
         this.#started(simProcess, member);
       },
       (error: unknown) => this.fail(error, simProcess),
