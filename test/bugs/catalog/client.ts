@@ -177,6 +177,14 @@ export const client: readonly Bug[] = [
       to: 'return true;',
     },
   ]),
+  ...bugsIn('packages/client/src/locks/held-position.ts', 'packages/client/src/locks/held-keys.test.ts', [
+    {
+      id: 'revived-predecessor-goes-unnoticed',
+      fault: 'A holder keeps a lock that a restore has returned to the previous holder.',
+      from: 'kv.createRevision < revision',
+      to: 'false',
+    },
+  ]),
   ...bugsIn('packages/client/src/locks/stray-keys.ts', mutexTest, [
     {
       id: 'sweep-deletes-held-lock',

@@ -1,8 +1,10 @@
+import { once } from 'node:events';
 import { expect, test, vi } from 'vitest';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { Election } from './election.ts';
 import { Mutex } from './mutex.ts';
 import { Session } from './session.ts';
+import { withLock } from './with-lock.ts';
 
 const ttlMs = 6_000;
 
@@ -157,4 +159,75 @@ test('deposes a leader that campaigns again after a recovery has lost its key', 
 
   expect(session.done.reason).toMatchObject({ name: 'LeaseLostError' });
   expect(await campaign).toBe(session.done.reason);
+});
+
+test('loses the session of a leader whose proclamation fails after a recovery', async () => {
+  const { cluster, clock, session } = await setup();
+  const { revision } = cluster;
+  const election = new Election(session, 'name');
+  await election.campaign('first');
+  cluster.rollBack(revision);
+
+  await expect(election.proclaim('heartbeat')).rejects.toMatchObject({ code: 'electionNotLeader' });
+  await clock.run(ttlMs / 3 + 100);
+
+  expect(session.done.reason).toMatchObject({ name: 'LeaseLostError' });
+});
+
+test('keeps the session of a leader whose proclamation fails after a deletion', async () => {
+  const { clock, session } = await setup();
+  const election = new Election(session, 'name');
+  await election.campaign('first');
+  await session.space.kv.delete(election.position!.key);
+
+  await expect(election.proclaim('heartbeat')).rejects.toMatchObject({ code: 'electionNotLeader' });
+  await clock.run(2 * ttlMs);
+
+  expect(session.done.aborted).toBe(false);
+});
+
+test('keeps a session that resumes a position that was stored as text', async () => {
+  const { clock, session } = await setup();
+  const previous = new Election(await Session.open(session.space), 'name');
+  await previous.campaign('leader');
+  const { key, revision } = previous.position!;
+
+  const election = Election.resume(session, 'name', { key: String(key), revision: String(revision) } as never);
+  await clock.run(2 * ttlMs);
+
+  expect(election.isLeader).toBe(true);
+  expect(election.position).toEqual(previous.position);
+});
+
+/** Each waits for the lock, and resolves with the signal that reports its loss. */
+const waiters: Readonly<Record<string, (session: Session) => Promise<AbortSignal>>> = {
+  mutex: (session) => new Mutex(session, 'name').lock().then(() => session.done),
+  election: (session) => new Election(session, 'name').campaign('leader').then(() => session.done),
+  withLock: ({ space }) =>
+    new Promise((resolve) => {
+      const hold = ({ signal }: { signal: AbortSignal }): Promise<unknown> => {
+        resolve(signal);
+        return once(signal, 'abort');
+      };
+      withLock(space, 'name', hold, { ttl: ttlMs / 1_000 }).catch(() => undefined);
+    }),
+};
+
+test.for(Object.entries(waiters))('stops a holder whose predecessor a recovery brings back: %s', async ([, wait]) => {
+  const { cluster, clock, session } = await setup();
+  // Like an etcd client, the predecessor does not delete its key again.
+  const { space, lease } = await Session.open(session.space);
+  const key = `name/${lease.toString(16)}`;
+  await space.kv.put(key, '', { lease });
+  const waiting = wait(session);
+  await clock.run(100);
+  const { revision } = cluster;
+  await space.kv.delete(key);
+  const [lost] = await Promise.all([waiting, clock.run(ttlMs)]);
+  expect(lost.aborted).toBe(false);
+
+  cluster.recover(revision);
+  await clock.run(ttlMs / 3 + 100);
+
+  expect(lost.reason).toMatchObject({ name: 'LeaseLostError', kind: 'gone' });
 });

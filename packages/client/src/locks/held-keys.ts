@@ -1,6 +1,6 @@
 /**
- * Notices that a restore or forced recovery has lost the key of a held lock or election, but kept its
- * lease. The session's renewals would otherwise succeed, while another caller acquires the same lock.
+ * Notices that a restore or forced recovery has lost the key of a held lock or election, or has brought back
+ * an older one. The session's renewals would otherwise succeed, while another caller acquires the same lock.
  *
  * A key that a client has deleted breaks only its own lock. The store's history tells the two cases apart: it
  * has a deleted key at the revision at which that was last seen. If that revision is compacted, the key counts
@@ -11,12 +11,11 @@ import { KvError } from '@quorate/proto';
 import { mayBeRecovered, type Observation, observe } from '../space/recovery-signs.ts';
 import { TxnBatcher } from '../space/txn-batcher.ts';
 import type { Contender } from './contender.ts';
-import type { Turn } from './key-turns.ts';
+import { readHeldPosition } from './held-position.ts';
 
 interface HeldKey {
   readonly key: Buffer;
   readonly createRevision: number;
-  readonly turn: Turn;
   /** When the key was last known to exist. */
   seen: Observation;
 }
@@ -38,11 +37,10 @@ export class HeldKeys {
   }
 
   /** Starts checking a key that existed at `seenRevision`. */
-  add(key: Buffer, createRevision: number, turn: Turn, seenRevision: number): void {
+  add(key: Buffer, createRevision: number, seenRevision: number): void {
     const id = keyFromBytes(key);
-    const known = this.#held.get(id);
-    if (known?.createRevision === createRevision && known.turn === turn) return;
-    this.#held.set(id, { key, createRevision, turn, seen: observe(this.#session.space, seenRevision) });
+    if (this.#held.get(id)?.createRevision === createRevision) return;
+    this.#held.set(id, { key, createRevision, seen: observe(this.#session.space, seenRevision) });
     if (!this.#isChecking) void this.#checkPeriodically();
   }
 
@@ -67,16 +65,16 @@ export class HeldKeys {
 
   async #check(held: HeldKey, batcher: TxnBatcher): Promise<void> {
     const { key, createRevision } = held;
-    const { kvs, header } = await batcher.get(key, { timeoutMs });
-    const now = observe(this.#session.space, header!.revision);
-    if (kvs[0]?.createRevision === createRevision) {
+    const { state, revision } = await readHeldPosition(batcher, { key, revision: createRevision }, { timeoutMs });
+    const now = observe(this.#session.space, revision);
+    if (state === 'first') {
       held.seen = now;
       return;
     }
-    const wasDeleted = await this.#wasDeleted(held, now);
+    const wasDeleted = state === 'missing' && (await this.#wasDeleted(held, now));
     if (this.#held.get(keyFromBytes(key)) !== held) return;
     this.delete(key, createRevision);
-    if (!wasDeleted && !held.turn.isOver) this.#onLost(key);
+    if (!wasDeleted) this.#onLost(key);
   }
 
   async #wasDeleted({ key, createRevision, seen }: HeldKey, now: Observation): Promise<boolean> {

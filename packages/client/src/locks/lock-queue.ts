@@ -106,13 +106,13 @@ export class Queue {
     if (this.#strays === undefined) return undefined;
     this.#strays.use(this.#id, this);
     const turn = Turn.resume(this.#session, this.key, position.revision);
-    if (turn !== undefined) this.#held?.add(position.key, position.revision, turn, position.revision);
+    if (turn !== undefined) this.#held?.add(position.key, position.revision, position.revision);
     return turn;
   }
 
   /** Records that a position was at the front in the response with `header`, and returns its turn. */
   hold(turn: Turn, position: QueuePosition, header: ResponseHeader): Turn {
-    this.#held?.add(position.key, position.revision, turn, header.revision);
+    this.#held?.add(position.key, position.revision, header.revision);
     return turn.hold(position.revision);
   }
 

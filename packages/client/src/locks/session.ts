@@ -76,7 +76,7 @@ export class Session implements Contender {
     this.revivedKeys = new RevivedKeys(this, ttlMs);
     this.heldKeys = new HeldKeys(this, ttlMs, (key) => {
       const cause = new Error(
-        `the held key ${inspect(key.toString())} is gone, probably after a restore or a recovery`,
+        `the held key ${inspect(key.toString())} is gone or no longer first, probably after a restore or a recovery`,
       );
       keepAlive.stop();
       this.#done.abort(new LeaseLostError(lease, 'gone', { cause }));
