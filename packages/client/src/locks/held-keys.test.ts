@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { sleep } from '@quorate/base';
 import { expect, test, vi } from 'vitest';
 import { MiniCluster } from '../testing/mini-cluster.ts';
 import { Election } from './election.ts';
@@ -230,4 +231,19 @@ test.for(Object.entries(waiters))('stops a holder whose predecessor a recovery b
   await clock.run(ttlMs / 3 + 100);
 
   expect(lost.reason).toMatchObject({ name: 'LeaseLostError', kind: 'gone' });
+});
+
+test('keeps a withLock call whose revision the keys of nested locks share', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const hold = async ({ token }: { token: number }): Promise<number> => {
+    await sleep(cluster.clock, 2 * ttlMs);
+    return token;
+  };
+
+  // The keys of the nested locks sort before any lease ID.
+  const calls = ['name', 'name/#1', 'name/#2'].map((name) => withLock(client, name, hold, { ttl: ttlMs / 1_000 }));
+  const [tokens] = await Promise.all([Promise.all(calls), cluster.clock.run(3 * ttlMs)]);
+
+  expect(new Set(tokens).size).toBe(1);
 });

@@ -1,7 +1,7 @@
-/** The read by which the holder of a lock or an election confirms that it is still at the front of its queue. */
+/** The reads by which the holder of a lock or an election confirms that it is still at the front of its queue. */
 import type { Limits } from '../common/time-limits.ts';
 import type { TxnBatcher } from '../space/txn-batcher.ts';
-import type { QueuePosition } from './lock-queue.ts';
+import { oldest, type QueuePosition } from './lock-queue.ts';
 
 export interface HeldPosition {
   /**
@@ -9,7 +9,7 @@ export interface HeldPosition {
    * back, and its client may then acquire the lock again.
    */
   readonly state: 'first' | 'missing' | 'preceded';
-  /** The store's revision at the read. */
+  /** The store's revision when the holder's key was read. */
   readonly revision: number;
 }
 
@@ -19,9 +19,9 @@ export async function readHeldPosition(
   limits: Limits,
 ): Promise<HeldPosition> {
   const prefix = key.subarray(0, key.lastIndexOf('/') + 1);
-  // The key of a nested lock can share the revision.
-  const front = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 2, maxCreateRevision: revision } as const;
-  const { kvs, header } = await batcher.get(prefix, limits, front);
-  if (kvs.some((kv) => kv.createRevision < revision)) return { state: 'preceded', revision: header!.revision };
-  return { state: kvs.some((kv) => kv.key.equals(key)) ? 'first' : 'missing', revision: header!.revision };
+  // The oldest key need not be the holder's, because the keys of nested locks can share its revision.
+  const [own, front] = await Promise.all([batcher.get(key, limits), batcher.get(prefix, limits, oldest)]);
+  const readRevision = own.header!.revision;
+  if (front.kvs.some((kv) => kv.createRevision < revision)) return { state: 'preceded', revision: readRevision };
+  return { state: own.kvs[0]?.createRevision === revision ? 'first' : 'missing', revision: readRevision };
 }
