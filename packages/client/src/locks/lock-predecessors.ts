@@ -13,7 +13,8 @@ import { within } from '../common/time-limits.ts';
 import { type RangeConsumer, RangeFollower, type RangeFollowerOptions } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
 import type { Contender } from './contender.ts';
-import { isContender, LockNameConflictError, nameOf, oldest, type QueuePosition } from './lock-queue.ts';
+import { oldest } from './held-position.ts';
+import { isContender, LockNameConflictError, nameOf, type QueuePosition } from './lock-queue.ts';
 import { SessionExpiredError } from './session.ts';
 
 /** How waiters follow keys: they wait out an outage, but not a rejection. */

@@ -12,12 +12,12 @@ import { type Bytes, copyToBuffer, toBuffer } from '../common/bytes.ts';
 import { withStack } from '../common/caller-stack.ts';
 import { isRejection } from '../common/error-kinds.ts';
 import { type Limits, within } from '../common/time-limits.ts';
-import type { GetOptions } from '../kv/ranges.ts';
 import { compare, op } from '../kv/txn.ts';
 import { scopedCondition } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
 import type { Contender } from './contender.ts';
 import type { HeldKeys } from './held-keys.ts';
+import { oldest } from './held-position.ts';
 import { keyId, Turn } from './key-turns.ts';
 import type { RevivedKeys } from './revived-keys.ts';
 import { Session } from './session.ts';
@@ -55,9 +55,6 @@ export class LockNameConflictError extends Error {
     this.key = key;
   }
 }
-
-// Not `keysOnly`: etcd may leave the lease out of such a response.
-export const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };
 
 /** Timeout for deleting the key of a contender that has given up. */
 export const withdrawTimeoutMs = 5_000;
