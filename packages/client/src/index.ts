@@ -35,8 +35,9 @@ export type { DeleteOptions, GetOptions, KeyRange, PutOptions, SortOrder, SortTa
 export { type CompareOperator, compare, op, type Transaction } from './kv/txn.ts';
 export type { KeepAlive, KeepAliveOptions } from './leases/keep-alive.ts';
 export { Lease } from './leases/lease.ts';
+export type { QueuePosition } from './locks/contender.ts';
 export { Election, type LeaderUpdate } from './locks/election.ts';
-export { LockNameConflictError, type QueuePosition } from './locks/lock-queue.ts';
+export { LockNameConflictError } from './locks/lock-queue.ts';
 export { Mutex } from './locks/mutex.ts';
 export { Session, SessionClosedError, SessionExpiredError, type SessionOptions } from './locks/session.ts';
 export {

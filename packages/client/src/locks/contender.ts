@@ -1,4 +1,4 @@
-/** What a lock or an election needs from the lease that owns its key. */
+/** What a lock or an election needs from the lease that owns its key, and that key's position. */
 import type { Space } from '../space/space.ts';
 
 /**
@@ -19,4 +19,10 @@ export interface Contender {
    * Waits behind ordinary keys under a lock's name instead of failing, as etcd's Lock service does.
    */
   readonly waitsForAnyKey?: boolean;
+}
+
+/** A position in the queue of a lock or an election: a key and its create revision. */
+export interface QueuePosition {
+  readonly key: Buffer;
+  readonly revision: number;
 }

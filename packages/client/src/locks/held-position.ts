@@ -2,7 +2,7 @@
 import type { Limits } from '../common/time-limits.ts';
 import type { GetOptions } from '../kv/ranges.ts';
 import type { TxnBatcher } from '../space/txn-batcher.ts';
-import type { QueuePosition } from './lock-queue.ts';
+import type { QueuePosition } from './contender.ts';
 
 // Not `keysOnly`: etcd may leave the lease out of such a response.
 export const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };

@@ -12,9 +12,9 @@ import { retryDelayMs } from '../common/retry-delay.ts';
 import { within } from '../common/time-limits.ts';
 import { type RangeConsumer, RangeFollower, type RangeFollowerOptions } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
-import type { Contender } from './contender.ts';
+import type { Contender, QueuePosition } from './contender.ts';
 import { oldest } from './held-position.ts';
-import { isContender, LockNameConflictError, nameOf, type QueuePosition } from './lock-queue.ts';
+import { isContender, LockNameConflictError, nameOf } from './lock-queue.ts';
 import { SessionExpiredError } from './session.ts';
 
 /** How waiters follow keys: they wait out an outage, but not a rejection. */

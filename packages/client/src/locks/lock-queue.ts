@@ -15,19 +15,13 @@ import { type Limits, within } from '../common/time-limits.ts';
 import { compare, op } from '../kv/txn.ts';
 import { scopedCondition } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
-import type { Contender } from './contender.ts';
+import type { Contender, QueuePosition } from './contender.ts';
 import type { HeldKeys } from './held-keys.ts';
 import { oldest } from './held-position.ts';
 import { keyId, Turn } from './key-turns.ts';
 import type { RevivedKeys } from './revived-keys.ts';
 import { Session } from './session.ts';
 import { StrayKeys } from './stray-keys.ts';
-
-/** A position in the queue of a lock or an election: a key and its create revision. */
-export interface QueuePosition {
-  readonly key: Buffer;
-  readonly revision: number;
-}
 
 /** A newly acquired position and its state at that time. */
 export interface Enqueued extends QueuePosition {

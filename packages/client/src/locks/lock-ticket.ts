@@ -18,9 +18,9 @@ import { Semaphore } from '../common/semaphore.ts';
 import { programName } from '../common/system.ts';
 import { within } from '../common/time-limits.ts';
 import type { Space } from '../space/space.ts';
+import type { QueuePosition } from './contender.ts';
 import { type LeaseUser, LockLease } from './lock-lease.ts';
 import { Predecessors } from './lock-predecessors.ts';
-import type { QueuePosition } from './lock-queue.ts';
 import { LockWaiters } from './lock-waiters.ts';
 import { SessionClosedError, SessionExpiredError } from './session.ts';
 

@@ -11,8 +11,9 @@ import { ClosedError } from '../common/errors.ts';
 import { LinkedMap } from '../common/linked-map.ts';
 import { RangeFollower } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
+import type { QueuePosition } from './contender.ts';
 import { followOptions } from './lock-predecessors.ts';
-import { isContender, LockNameConflictError, nameOf, type QueuePosition } from './lock-queue.ts';
+import { isContender, LockNameConflictError, nameOf } from './lock-queue.ts';
 import { SessionExpiredError } from './session.ts';
 
 interface Waiter {
