@@ -1,4 +1,5 @@
 /** What a lock or an election needs from the lease that owns its key, and that key's position. */
+import type { GetOptions } from '../kv/ranges.ts';
 import type { Space } from '../space/space.ts';
 
 /**
@@ -26,3 +27,6 @@ export interface QueuePosition {
   readonly key: Buffer;
   readonly revision: number;
 }
+
+/** Selects the front of a queue. It is not `keysOnly`, because etcd may leave the lease out of such a response. */
+export const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };

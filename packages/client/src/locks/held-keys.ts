@@ -10,12 +10,11 @@ import { type Key, keyFromBytes, sleep, unreferenced } from '@quorate/base';
 import { KvError } from '@quorate/proto';
 import { mayBeRecovered, type Observation, observe } from '../space/recovery-signs.ts';
 import { TxnBatcher } from '../space/txn-batcher.ts';
-import type { Contender } from './contender.ts';
+import type { Contender, QueuePosition } from './contender.ts';
 import { readHeldPosition } from './held-position.ts';
 
 interface HeldKey {
-  readonly key: Buffer;
-  readonly createRevision: number;
+  readonly position: QueuePosition;
   /** When the key was last known to exist. */
   seen: Observation;
 }
@@ -37,17 +36,17 @@ export class HeldKeys {
   }
 
   /** Starts checking a key that existed at `seenRevision`. */
-  add(key: Buffer, createRevision: number, seenRevision: number): void {
-    const id = keyFromBytes(key);
-    if (this.#held.get(id)?.createRevision === createRevision) return;
-    this.#held.set(id, { key, createRevision, seen: observe(this.#session.space, seenRevision) });
+  add(position: QueuePosition, seenRevision: number): void {
+    const id = keyFromBytes(position.key);
+    if (this.#held.get(id)?.position.revision === position.revision) return;
+    this.#held.set(id, { position, seen: observe(this.#session.space, seenRevision) });
     if (!this.#isChecking) void this.#checkPeriodically();
   }
 
   /** Stops checking a key. A later position under the same key is kept. */
-  delete(key: Buffer, createRevision: number): void {
+  delete({ key, revision }: QueuePosition): void {
     const id = keyFromBytes(key);
-    if (this.#held.get(id)?.createRevision === createRevision) this.#held.delete(id);
+    if (this.#held.get(id)?.position.revision === revision) this.#held.delete(id);
   }
 
   async #checkPeriodically(): Promise<void> {
@@ -64,24 +63,24 @@ export class HeldKeys {
   }
 
   async #check(held: HeldKey, batcher: TxnBatcher): Promise<void> {
-    const { key, createRevision } = held;
-    const { state, revision } = await readHeldPosition(batcher, { key, revision: createRevision }, { timeoutMs });
+    const { position } = held;
+    const { state, revision } = await readHeldPosition(batcher, position, { timeoutMs });
     const now = observe(this.#session.space, revision);
     if (state === 'first') {
       held.seen = now;
       return;
     }
     const wasDeleted = state === 'missing' && (await this.#wasDeleted(held, now));
-    if (this.#held.get(keyFromBytes(key)) !== held) return;
-    this.delete(key, createRevision);
-    if (!wasDeleted) this.#onLost(key);
+    if (this.#held.get(keyFromBytes(position.key)) !== held) return;
+    this.delete(position);
+    if (!wasDeleted) this.#onLost(position.key);
   }
 
-  async #wasDeleted({ key, createRevision, seen }: HeldKey, now: Observation): Promise<boolean> {
+  async #wasDeleted({ position, seen }: HeldKey, now: Observation): Promise<boolean> {
     const { space, done: signal } = this.#session;
     try {
-      const { kvs } = await space.kv.get(key, { revision: seen.revision }, { timeoutMs, signal });
-      return kvs[0]?.createRevision === createRevision;
+      const { kvs } = await space.kv.get(position.key, { revision: seen.revision }, { timeoutMs, signal });
+      return kvs[0]?.createRevision === position.revision;
     } catch (error) {
       if (error instanceof KvError && error.code === 'futureRev') return false;
       if (error instanceof KvError && error.code === 'compacted') return !mayBeRecovered(seen, now);

@@ -1,11 +1,7 @@
 /** The reads by which the holder of a lock or an election confirms that it is still at the front of its queue. */
 import type { Limits } from '../common/time-limits.ts';
-import type { GetOptions } from '../kv/ranges.ts';
 import type { TxnBatcher } from '../space/txn-batcher.ts';
-import type { QueuePosition } from './contender.ts';
-
-// Not `keysOnly`: etcd may leave the lease out of such a response.
-export const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };
+import { oldest, type QueuePosition } from './contender.ts';
 
 export interface HeldPosition {
   /**

@@ -12,8 +12,7 @@ import { retryDelayMs } from '../common/retry-delay.ts';
 import { within } from '../common/time-limits.ts';
 import { type RangeConsumer, RangeFollower, type RangeFollowerOptions } from '../space/range-follower.ts';
 import type { Space } from '../space/space.ts';
-import type { Contender, QueuePosition } from './contender.ts';
-import { oldest } from './held-position.ts';
+import { type Contender, oldest, type QueuePosition } from './contender.ts';
 import { isContender, LockNameConflictError, nameOf } from './lock-queue.ts';
 import { SessionExpiredError } from './session.ts';
 

@@ -15,9 +15,8 @@ import { type Limits, within } from '../common/time-limits.ts';
 import { compare, op } from '../kv/txn.ts';
 import { scopedCondition } from '../space/op-origins.ts';
 import type { Space } from '../space/space.ts';
-import type { Contender, QueuePosition } from './contender.ts';
+import { type Contender, oldest, type QueuePosition } from './contender.ts';
 import type { HeldKeys } from './held-keys.ts';
-import { oldest } from './held-position.ts';
 import { keyId, Turn } from './key-turns.ts';
 import type { RevivedKeys } from './revived-keys.ts';
 import { Session } from './session.ts';
@@ -97,13 +96,13 @@ export class Queue {
     if (this.#strays === undefined) return undefined;
     this.#strays.use(this.#id, this);
     const turn = Turn.resume(this.#session, this.key, position.revision);
-    if (turn !== undefined) this.#held?.add(position.key, position.revision, position.revision);
+    if (turn !== undefined) this.#held?.add(position, position.revision);
     return turn;
   }
 
   /** Records that a position was at the front in the response with `header`, and returns its turn. */
   hold(turn: Turn, position: QueuePosition, header: ResponseHeader): Turn {
-    this.#held?.add(position.key, position.revision, header.revision);
+    this.#held?.add(position, header.revision);
     return turn.hold(position.revision);
   }
 
@@ -194,8 +193,9 @@ export class Queue {
     return keyId(this.#session.space, this.key);
   }
 
-  #startRelease({ key, revision }: QueuePosition): (() => void) | undefined {
-    this.#held?.delete(key, revision);
+  #startRelease(position: QueuePosition): (() => void) | undefined {
+    const { key, revision } = position;
+    this.#held?.delete(position);
     this.#revived?.recordRelease(key, revision);
     return this.#strays?.startRelease(keyId(this.#session.space, key), revision);
   }
