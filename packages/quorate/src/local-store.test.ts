@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { silentLogger } from '@quorate/base';
 import fc from 'fast-check';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { atomically, type Bytes, type CallOptions, type Namespace, open, type Quorate } from './index.ts';
 import { nodePlatform } from './node-platform.ts';
 import { openOn } from './open.ts';
@@ -132,7 +132,9 @@ describe('compared with a request', () => {
   }
 
   test('a local read has the same result or error', async () => {
-    const { id } = await db.lease.grant(3_600);
+    // The leader checkpoints a lease of over five minutes, and reads fall back while that entry is unapplied.
+    const { id } = await db.lease.grant(120);
+    onTestFinished(async () => void (await db.lease.revoke(id)));
     const property = fc.asyncProperty(
       namespace,
       fc.array(write, { maxLength: 12, size: 'max' }),
