@@ -228,6 +228,21 @@ describe('lock', () => {
       stderr: 'Error: stopped the command: the lock was lost\n',
     });
   });
+
+  test('stops the command when a restore brings back the previous holder', async () => {
+    const target = cluster();
+    const responses = [mine, before].map((kv) =>
+      ResponseOp.create({ responseRange: { header, kvs: [kv], more: false, count: 1 } }),
+    );
+    const outcome = await target.run('lock name prog', {
+      child: (child) => {
+        // The key and its lease survive, so only the session's check of the queue can notice.
+        target.respond(txn, { header, succeeded: true, responses });
+        return exitsWhenStopped(child);
+      },
+    });
+    expect(outcome).toMatchObject({ code: 1, stderr: 'Error: stopped the command: the lock was lost\n' });
+  });
 });
 
 describe('elect', () => {
