@@ -7,6 +7,7 @@ import { isLeaseNotFound, isTimeout } from '@quorate/client/internal';
 import type { TxnRequest, TxnResponse } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
 import { MemberLease, type MemberLeaseEvents } from './member-lease.ts';
+import { OwnWrite } from './own-write.ts';
 import { type ActiveRecord, type KnownRecord, readMember } from './records.ts';
 import { retryCleanup } from './retry-cleanup.ts';
 import { type SavedState, savedStateOf } from './state-writer.ts';
@@ -58,8 +59,8 @@ export class Registration {
   #isMoveSent = false;
   /** A role whose program has stopped, but whose release has not been written yet. */
   #ended: ReleasedRole | undefined;
-  /** Revision of the last write to the member key; 0 before the first. */
-  #revision = 0;
+  /** The last write to the member key. Its revision is 0 before the first. */
+  #lastWrite = new OwnWrite(0);
   /** The token of the last role that was released. */
   #releasedToken = 0;
 
@@ -122,20 +123,20 @@ export class Registration {
   /** Writes the member's records. Rejects with NameTakenError. */
   async write(records: OwnRecords): Promise<void> {
     for (;;) {
-      const request = writeOwnRecords(this.#author, this.#revision, records);
+      const request = writeOwnRecords(this.#author, this.#lastWrite.revision, records);
       const { succeeded, header, responses } = await this.#txn(request).catch((error: unknown) => {
         if (isLeaseNotFound(error)) this.#lost.abort(error);
         throw error;
       });
       if (succeeded) {
-        this.#revision = header.revision;
+        this.#lastWrite = new OwnWrite(header.revision);
         return;
       }
       const found = responses[0]?.responseRange?.kvs[0];
       if (found !== undefined && found.lease !== this.#lease.id)
         throw new NameTakenError(this.#name, readMember(found.value).address);
       // An attempt whose response was lost wrote the key, or another client deleted it.
-      this.#revision = found?.modRevision ?? 0;
+      this.#lastWrite = new OwnWrite(found?.modRevision ?? 0);
     }
   }
 
@@ -145,8 +146,8 @@ export class Registration {
    */
   isOutdated(view: GroupView): boolean {
     const own = view.members.get(this.#name);
-    if (view.revision <= this.#revision) return false;
-    return own === undefined || (own.lease === this.#lease.id && own.modRevision !== this.#revision);
+    if (!this.#lastWrite.wasReachedBy(view)) return false;
+    return own === undefined || (own.lease === this.#lease.id && own.modRevision !== this.#lastWrite.revision);
   }
 
   /** Acquires a role. Returns undefined if `view` is out of date. */
@@ -184,7 +185,7 @@ export class Registration {
     try {
       const { header, responses } = await this.#txn(releaseRole(this.#author, role, records));
       // The last operation skips the member key if it was deleted, or has moved to the next lease.
-      if (responses.at(-1)?.responseTxn?.succeeded === true) this.#revision = header.revision;
+      if (responses.at(-1)?.responseTxn?.succeeded === true) this.#lastWrite = new OwnWrite(header.revision);
       this.#ended = undefined;
     } catch (error) {
       // A member that cannot release its role must let the lease expire.
@@ -233,7 +234,7 @@ export class Registration {
     this.#isMoveSent = false;
     if (isChanged) {
       this.#lease = next;
-      this.#revision = found?.modRevision ?? header.revision;
+      this.#lastWrite = new OwnWrite(found?.modRevision ?? header.revision);
     } else if (found?.lease !== before.id) {
       // An earlier attempt may have moved the keys to a lease that was then revoked. No retry can succeed.
       this.#lost.abort(new Error('its key was deleted'));
