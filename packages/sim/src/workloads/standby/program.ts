@@ -64,8 +64,8 @@ export class Program extends StepChecks implements Instance {
     this.isTimely = guard.pausedUntilMs < site.nowMs;
   }
 
-  get isCleanedUp(): boolean {
-    return this.isFinished || (this.#isAbandoned && !this.isRunning);
+  override get isCleanedUp(): boolean {
+    return super.isCleanedUp || (this.#isAbandoned && !this.isRunning);
   }
 
   /** A runner that starts after this one has died disarms the watchdog. */

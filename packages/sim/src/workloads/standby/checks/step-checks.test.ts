@@ -16,6 +16,10 @@ const end = { at: 'exit', code: 1 } as const;
 
 /** Plays events such as `start 0`, separated by commas, and returns the violations. */
 function play(script: string): string[] {
+  return playOnChecks(script).violations;
+}
+
+function playOnChecks(script: string): { readonly checks: StepChecks; readonly violations: string[] } {
   const violations: string[] = [];
   let nowMs = 0;
   const checks = new StepChecks(
@@ -65,11 +69,23 @@ function play(script: string): string[] {
     const [name, n] = event.split(' ');
     events[name!]!(Number(n));
   }
-  return violations;
+  return { checks, violations };
 }
 
 const up = 'start 0, done 0, start 1, check 1, pass, start 2, running';
 const down = `${up}, stopping, term 2, exit 2, term 1, exit 1`;
+
+test.each([
+  [`${down}, undo 0, undone 0, guardDies`, true],
+  [`${down}, undo 0, undone 0, guardDies, undo 0`, false],
+  [`${down}, undo 0, undone 0, guardDies, undo 0, undoFails 0`, false],
+  [`${down}, undo 0, undone 0, guardDies, undo 0, undoFails 0, undo 0, undone 0`, true],
+  ['start 0, exit 0, giveUp 0, undo 0, guardDies, undoKilled 0, undo 0', false],
+  ['start 0, exit 0, giveUp 0, undo 0, guardDies, undoKilled 0, undo 0, undoFails 0', true],
+])('after %s, the run is cleaned up, and isFinished is %s', (script, isFinished) => {
+  const { checks, violations } = playOnChecks(script);
+  expect([violations, checks.isCleanedUp, checks.isFinished]).toEqual([[], true, isFinished]);
+});
 
 test('accepts a run that starts and stops in order', () => {
   expect(play(`${down}, undo 0, undone 0, stopped, wait 5000, poll`)).toEqual([]);

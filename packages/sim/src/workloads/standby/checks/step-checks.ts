@@ -44,6 +44,8 @@ export class StepChecks {
   readonly #fail: Fail;
   readonly #started: StartedStep[] = [];
   readonly #restartCounts = new Map<string, number>();
+  /** The steps that the dead man's switch is undoing again, because the guard died before it could record the result. */
+  readonly #repeatedUndos = new Set<number>();
   #health: MonitorChecks | undefined;
   /** The first step that must stop, for a restart or for good. */
   #stopFrom = Number.POSITIVE_INFINITY;
@@ -71,8 +73,13 @@ export class StepChecks {
   }
 
   /** Whether every started step has exited and was undone. */
-  get isFinished(): boolean {
+  get isCleanedUp(): boolean {
     return this.#started.every(isCleanedUp);
+  }
+
+  /** Whether the runner has nothing left to wait for. */
+  get isFinished(): boolean {
+    return this.#started.every(isCleanedUp) && this.#repeatedUndos.size === 0;
   }
 
   /** Whether an undo command has failed, and has not succeeded since. */
@@ -162,7 +169,8 @@ export class StepChecks {
     if (!this.#areCleanedUpAfter(index)) this.#fail(`undoes ${name} before the later steps`);
     if (started.undo === 'done' && !this.#isGuardDead) this.#fail(`undoes ${name} twice`);
     started.undoStartedMs = this.#nowMs();
-    if (started.undo !== 'done') started.undo = 'running';
+    if (started.undo === 'done') this.#repeatedUndos.add(index);
+    else started.undo = 'running';
     this.#eventMs = this.#nowMs();
   }
 
@@ -173,8 +181,12 @@ export class StepChecks {
     const isLate = this.#nowMs() - started.undoStartedMs! >= this.#plan.stopTimeoutMs - timerSlackMs;
     if (code === null && !this.#isGuardDead && !(isLate && (this.#mayGiveUp || started.isFailedStart)))
       this.#fail(`kills the undo command of ${started.step.name} too early`);
-    if (code === 0 || started.isFailedStart) started.undo = 'done';
-    else if (started.undo !== 'done') started.undo = 'failed';
+    if (code === 0 || started.isFailedStart) {
+      started.undo = 'done';
+      this.#repeatedUndos.delete(index);
+    } else if (started.undo !== 'done') {
+      started.undo = 'failed';
+    }
     this.#eventMs = this.#nowMs();
   }
 
