@@ -3,7 +3,7 @@ import type { GroupView } from './view.ts';
 
 export class OwnWrite {
   readonly revision: number;
-  /** Never becomes false again, because only a restore lowers the view's revision, and that undoes the write. */
+  /** Stays true if the view's revision decreases, which means that the store was restored, not that the view lags. */
   #isReached = false;
 
   constructor(revision: number) {
